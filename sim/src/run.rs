@@ -140,15 +140,12 @@ fn run_and_check(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &
     let (events, sites) = (trace.checker_events(), scenario.sites);
     // One node creates a token, and another one judges it.
     let offsets: Vec<i64> = cluster.nodes().iter().flat_map(|node| node.small_clock_offsets()).collect();
-    let last_power_cut = cluster.nodes().iter().filter_map(|node| node.last_power_cut()).max();
-    let is_synced = scenario.audit.iter().any(|device| device == "synced-file");
     let evidence = Evidence {
         clock_error_ns: offsets
             .iter()
             .max()
             .zip(offsets.iter().min())
             .map_or(0, |(ahead, behind)| ahead.abs_diff(*behind)),
-        audit_loss_ns: last_power_cut.filter(|_| !is_synced).map(|at| at.as_nanos() as u64),
         ops,
         access_ops: acts,
         rounds,

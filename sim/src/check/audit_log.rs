@@ -31,7 +31,6 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         for line in log.split_inclusive(|byte| *byte == b'\n') {
             match serde_json::from_slice::<Value>(line) {
                 Ok(entry) if line.ends_with(b"\n") => logged.add_entry(&entry, &mut asked),
-                _ if evidence.audit_loss_ns.is_some() => {}
                 _ => {
                     let what = format!("a torn line in the log of n{}: {}", node + 1, String::from_utf8_lossy(line));
                     violations.push(Violation::safety("audited", what));
@@ -47,13 +46,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         }
         logged.requests.extend(asked);
     }
-    let may_be_lost = |op: &&KvOp| evidence.audit_loss_ns.is_some_and(|cut| op.start_ns <= cut);
-    for op in evidence.ops.iter().filter(may_be_lost) {
-        if let KvCall::Put { serial, .. } = op.call {
-            logged.requests.insert(serial);
-        }
-    }
-    violations.extend(evidence.ops.iter().filter(|op| !may_be_lost(op)).filter_map(|op| {
+    violations.extend(evidence.ops.iter().filter_map(|op| {
         let what = logged.missing_entry(op)?;
         Some(Violation::safety("audited", format!("{what}: {op}")))
     }));

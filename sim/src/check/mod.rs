@@ -86,8 +86,6 @@ use crate::history::objects::ObjectRound;
 /// Data of a run that the checkers judge.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
-    /// The time of the last power cut, if the audit files are not synced. They may lack earlier entries.
-    pub audit_loss_ns: Option<u64>,
     /// The time by which the fault model lets a token's expiry be wrong, after jumps of less than a minute.
     pub clock_error_ns: u64,
     /// The clients' calls, in the order in which they began.

@@ -62,17 +62,13 @@ impl NodeInstallation<'_> {
             // The disks of these runs are small, so warnings about low space would be useless.
             Some(path) => {
                 let path = format!("{}{path}", self.root);
-                let sync = audit_sync_mode(kind);
-                ("file", format!("file_path = \"{path}\"\n    sync = \"{sync}\"\n    low_space_bytes = \"0\""))
+                let sync = if kind == "synced-file" { "sync = \"data\"" } else { "" };
+                ("file", format!("file_path = \"{path}\"\n    {sync}\n    low_space_bytes = \"0\""))
             }
             None => (kind, format!("address = \"{}\"", self.collector)),
         };
         format!("audit \"{kind}\" \"{kind}\" {{\n  options {{\n    {options}\n  }}\n}}\n")
     }
-}
-
-fn audit_sync_mode(kind: &str) -> &str {
-    if kind == "synced-file" { "data" } else { "none" }
 }
 
 pub const AUDIT_DEVICES: [&str; 4] = ["file", "synced-file", "own-file", "socket"];

@@ -55,7 +55,7 @@ pub struct Scenario {
     pub log_kept: Option<u64>,
     /// The nodes' factor on Raft's timeouts.
     pub performance_multiplier: u32,
-    /// The audit devices of each node: `file` (on its own disk), `synced-file` (survives a power loss), `own-file` (no
+    /// The audit devices of each node: `file` (on its own disk), `synced-file` (with `sync=data`), `own-file` (no
     /// other node has its path) and `socket` (sends to a log collector).
     pub audit: Vec<String>,
     /// Whether the nodes start as programs of an older release.

@@ -151,7 +151,7 @@ impl Node {
         self.small_offsets.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub fn last_power_cut(&self) -> Option<Duration> {
+    fn last_power_cut(&self) -> Option<Duration> {
         *self.power_cut_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -10,6 +10,7 @@ use tokio::net::UnixDatagram;
 use tokio::task::JoinHandle;
 
 use crate::support::local::LocalNode;
+use crate::support::wait_until;
 
 fn lines(text: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).expect("a whole entry")).collect()
@@ -130,6 +131,34 @@ async fn a_request_that_no_device_accepts_has_no_effect() {
     };
     let found = tokio::time::timeout(Duration::from_secs(30), read).await.expect("it serves again");
     assert_eq!(found.map(Value::Object), Some(json!({ "n": 1 })));
+}
+
+/// The entry of a read is deferred, so these reads run before the node knows that its device fails.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_changes_nothing_before_a_device_has_its_entry() {
+    for (uses, wrap_ttl) in [(5, None), (0, Some(Duration::from_secs(60))), (0, None)] {
+        let (node, folder) = (LocalNode::start().await, tempfile::tempdir().expect("a folder"));
+        let (token, _) = node.create_token(&node.root, json!({ "num_uses": uses })).await;
+        let path = folder.path().join("collector");
+        let collector = collect(&path);
+        let device = json!({ "type": "socket", "options": { "socket_type": "unix", "address": path } });
+        node.write("sys/audit/socket", device).await;
+        collector.abort();
+        assert!(collector.await.is_err());
+        let read = Request::internal("auth/token/lookup-self");
+        let read = Request { operation: Operation::Read, token: Some(token.as_str().into()), wrap_ttl, ..read };
+        let tokens = async || {
+            let _ = std::fs::remove_file(&path);
+            let _collector = collect(&path);
+            let list = async || node.call(Operation::List, "auth/token/accessors", &node.root, json!({})).await;
+            wait_until("the device works", async || list().await.is_ok()).await;
+            list().await.expect("a list").data.expect("data")["keys"].as_array().map(Vec::len)
+        };
+        let refused = node.send(&read).await.map(drop);
+        assert!(matches!(refused, Err(Error::Unavailable(_))), "{refused:?}");
+        assert_eq!(tokens().await, Some(2));
+        assert_eq!(node.write("auth/token/lookup", json!({ "token": token })).await["num_uses"], uses);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,7 +16,7 @@ use holdfast_base::records::schema;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_kv::kv2::Kv2;
 use holdfast_node::audit::entry::{IssuedToken, ResponseDetails};
-use holdfast_node::audit::{Event, LoggedRequest, MountInfo, Outcome, RequestDetails};
+use holdfast_node::audit::{AuditError, Event, LoggedRequest, MountInfo, Outcome, RequestDetails};
 use holdfast_node::lease;
 use holdfast_node::lease::keys::DueTime;
 use holdfast_node::mounts::table::{Mount, MountClass, TuneValue};
@@ -30,7 +30,8 @@ const ANONYMOUS: TenantId = TenantId(schema::NAMESPACE_ROOT);
 const SHARE_FULL: &str =
     "quota exceeded: too many audit entries of this tenant, or of requests without a token, wait to be written";
 
-/// Proof that an audit device has accepted the entry of a request, with the data for the entry of its response.
+/// Proof that an audit device has the entry of a request, with the data for the entry of its response. The entry may be
+/// deferred, so call [`Core::confirm_audit`] before the request changes anything.
 pub(crate) struct AuditReceipt {
     logged: LoggedRequest,
     caller: Option<Arc<token::Entry>>,
@@ -39,6 +40,8 @@ pub(crate) struct AuditReceipt {
     operation: Operation,
     table: Option<Arc<AuditTable>>,
     names_refusal: bool,
+    /// Whether the request is expected to change nothing.
+    is_read: bool,
     /// The token in the response of the latest attempt.
     pub(super) issued: Option<Box<IssuedToken>>,
     has_wrong_credentials: AtomicBool,
@@ -53,6 +56,10 @@ impl AuditReceipt {
     /// Returns whether the entry says that the request was refused.
     pub(crate) fn names_refusal(&self) -> bool {
         self.names_refusal
+    }
+
+    pub(crate) fn is_deferred(&self) -> bool {
+        self.logged.is_deferred()
     }
 
     fn event<'a>(&'a self, core: &Core, request: &'a Request, refusal: Option<&'a Error>) -> Event<'a> {
@@ -130,8 +137,17 @@ fn issued_accessors(renews: bool, response: &Response) -> Vec<String> {
     accessors
 }
 
+/// Returns the error for a request that has had no effect.
+fn refusal_error(refused: &AuditError) -> Error {
+    match refused.is_share_full() {
+        true => Error::TooMany { message: SHARE_FULL.into(), headers: vec![("Retry-After", "1".into())] },
+        false => Error::Unavailable(refused.to_string()),
+    }
+}
+
 impl Core {
-    /// Writes the audit entry of a request, before the request is carried out or refused.
+    /// Writes the audit entry of a request, before the request is carried out or refused. The entry of a read or a refusal
+    /// is deferred.
     ///
     /// # Errors
     /// If no device accepts the entry.
@@ -139,7 +155,7 @@ impl Core {
         &self,
         unsealed: Option<&UnsealedKeys>,
         request: &Request,
-        audit: AuditMode,
+        (audit, is_read): (AuditMode, bool),
         caller: Option<&Caller>,
         mount: Option<&Arc<Mount>>,
         authorized: &Result<AuthorizedRequest>,
@@ -153,6 +169,7 @@ impl Core {
             operation: authorized.as_ref().map_or(request.operation, |authorized| authorized.operation),
             table,
             names_refusal: authorized.is_err(),
+            is_read: is_read || authorized.is_err(),
             issued: None,
             has_wrong_credentials: AtomicBool::new(false),
         };
@@ -181,6 +198,7 @@ impl Core {
             operation,
             table,
             names_refusal: refusal.is_some(),
+            is_read: refusal.is_some(),
             issued: None,
             has_wrong_credentials: AtomicBool::new(false),
         };
@@ -198,6 +216,7 @@ impl Core {
     ) -> Result<AuditReceipt> {
         let lower_groups = caller.map(|caller| caller.lower_groups.as_slice()).unwrap_or_default();
         let mut details = RequestDetails::default();
+        details.is_deferred = audited.is_read && !matches!(audit, AuditMode::Later | AuditMode::AnswerLater);
         details.has_user_data = has_user_data(audited.mount.as_deref(), request);
         for level in lower_groups.iter().filter(|level| !level.policies.is_empty()) {
             details.namespace_policies.insert(level.path.clone(), level.policies.clone());
@@ -239,12 +258,17 @@ impl Core {
                     "{path}: audit entry of the request not written yet: {refused}"
                 );
             }
-            Err(refused) if refused.is_share_full() => {
-                return Err(Error::TooMany { message: SHARE_FULL.into(), headers: vec![("Retry-After", "1".into())] });
-            }
-            Err(refused) => return Err(Error::Unavailable(refused.to_string())),
+            Err(refused) => return Err(refusal_error(&refused)),
         }
         Ok(audited)
+    }
+
+    /// Waits for the deferred entry of a request that changes something after all.
+    ///
+    /// # Errors
+    /// If no device accepts the entry.
+    pub(crate) async fn confirm_audit(&self, audited: &AuditReceipt) -> Result<()> {
+        self.auditing.broker.confirm_request(&audited.logged).await.map_err(|refused| refusal_error(&refused))
     }
 
     /// Writes the audit entry of a response. Returns the response to send, which is an error if no device accepts the
@@ -281,6 +305,7 @@ impl Core {
         let shown: Outcome<'_> = outcome.as_ref();
         let has_wrong_credentials = audited.has_wrong_credentials.load(Ordering::Relaxed);
         let facts = ResponseDetails { issued: audited.issued.as_deref(), has_wrong_credentials };
+        let has_no_effect = audited.is_deferred();
         let written = self.auditing.broker.log_response(&event, &audited.logged, shown, facts).await;
         match written {
             // The active node answers the request and writes its own entries.
@@ -293,6 +318,7 @@ impl Core {
                 );
                 outcome
             }
+            Err(refused) if has_no_effect => Err(refusal_error(&refused)),
             Err(refused) if audit != AuditMode::Later => {
                 Err(Box::pin(self.withhold_response(request, verb, outcome, refused.to_string())).await)
             }

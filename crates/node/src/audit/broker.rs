@@ -1,4 +1,5 @@
-//! Writes audit entries to all devices of this node. An entry is accepted as soon as one device has written it.
+//! Writes audit entries to all devices of this node. An entry is accepted as soon as one file has synced it. If no such
+//! file takes it, any other device is enough.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::definition::Definition;
-use super::device::{Device, Refusal, RefusalReasons, WriteAck};
+use super::device::{Acceptance, Device, Refusal, RefusalReasons, WriteAck};
 use super::entry::{self, Event, LoggedRequest, Outcome, RelatedPath, RequestDetails, ResponseDetails};
 use super::filter::EntryFilter;
 use super::options::Options;
@@ -144,7 +145,8 @@ impl Broker {
         }
     }
 
-    /// Writes the entry of a request, before the request is served or refused.
+    /// Writes the entry of a request, before the request is served or refused. A deferred entry is only queued: its
+    /// response, or [`Broker::confirm_request`], waits for it.
     ///
     /// # Errors
     /// If no device has accepted the entry. The request must not be served.
@@ -155,7 +157,8 @@ impl Broker {
         }
         let began = self.runtime.clock.boot();
         let (vote, accepted) = WriteAck::new();
-        let mut logged = LoggedRequest { common_fields: Vec::with_capacity(devices.len()), details };
+        let mut logged =
+            LoggedRequest { common_fields: Vec::with_capacity(devices.len()), details, ..LoggedRequest::default() };
         run_in_slot(
             &self.runtime.offload,
             logged.details.tenant.unwrap_or_default(),
@@ -163,7 +166,7 @@ impl Broker {
             || {
                 for device in select_devices(&devices, event, &logged.details.related) {
                     let common = entry::format_common_fields(event, &logged.details, &device.redactor);
-                    device.enqueue(
+                    device.defer(
                         entry::request_line(event, &common, &device.redactor),
                         logged.details.tenant,
                         Some(&vote),
@@ -173,14 +176,33 @@ impl Broker {
             },
         )
         .await;
+        let is_deferred = logged.details.is_deferred && vote.has_copies();
         drop(vote);
-        let result = self.wait_for_acceptance(&devices, accepted).await;
+        let result = if is_deferred {
+            *logged.deferred.lock() = Some(accepted);
+            Ok(())
+        } else {
+            devices.iter().for_each(|device| device.flush());
+            self.wait_for_acceptance(&devices, accepted).await
+        };
         self.record_metrics(
             began,
             &result,
             [Metric::AuditRequest, Metric::AuditRequestSeconds, Metric::AuditRequestFailures],
         );
         result.map(|()| logged)
+    }
+
+    /// Waits for the entry of a request, if it is still deferred.
+    ///
+    /// # Errors
+    /// If no device has accepted the entry. The request must not change anything.
+    pub async fn confirm_request(&self, logged: &LoggedRequest) -> Result<(), AuditError> {
+        let Some(accepted) = logged.deferred.lock().take() else { return Ok(()) };
+        let devices = self.devices();
+        devices.iter().for_each(|device| device.flush());
+        let result = self.wait_for_acceptance(&devices, accepted).await;
+        result.inspect_err(|_| self.metrics.add(Metric::AuditRequestFailures, 1))
     }
 
     /// Writes the entry of a response, before the response is sent.
@@ -226,6 +248,7 @@ impl Broker {
         })
         .await;
         drop(vote);
+        self.confirm_request(logged).await?;
         let result = self.wait_for_acceptance(&devices, accepted).await;
         self.record_metrics(
             began,
@@ -235,11 +258,7 @@ impl Broker {
         result
     }
 
-    async fn wait_for_acceptance(
-        &self,
-        devices: &[Arc<Device>],
-        accepted: oneshot::Receiver<Result<(), RefusalReasons>>,
-    ) -> Result<(), AuditError> {
+    async fn wait_for_acceptance(&self, devices: &[Arc<Device>], accepted: Acceptance) -> Result<(), AuditError> {
         let accepted = accepted.await;
         delay(DelayPoint::Audit).await;
         let Err(reasons) = accepted.unwrap_or_else(|_| Err(RefusalReasons::new())) else { return Ok(()) };
@@ -345,6 +364,7 @@ impl Broker {
     /// Waits until the devices have written their queued entries, at most for `within`.
     pub async fn drain(&self, within: Duration) {
         let devices = self.devices();
+        devices.iter().for_each(|device| device.flush());
         let all = async {
             while devices.iter().any(|device| !device.is_idle()) {
                 tokio::time::sleep(DRAIN_POLL).await;

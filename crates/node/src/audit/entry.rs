@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
+use super::device::Acceptance;
 use super::redact::{Redactor, contains_token, first_chars, without_headers};
 use super::shorten::find_field;
 use holdfast_backend::logical::envelope::write_json;
@@ -17,6 +18,7 @@ use holdfast_backend::policy::{Acl, AclRequest, Capability};
 use holdfast_backend::token;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::shares::TenantId;
+use holdfast_base::sync::Mutex;
 
 /// The operation of a recovery from a loaded snapshot, in entries and filters.
 pub(super) const RECOVER: &str = "recover";
@@ -84,6 +86,8 @@ pub struct RelatedPath {
 #[non_exhaustive]
 pub struct RequestDetails {
     pub related: Vec<RelatedPath>,
+    /// Whether the request is expected to change nothing, so that its entry can share the sync of its response.
+    pub is_deferred: bool,
     /// Whether the client chooses the fields of the request and the response, so that any number may be a secret.
     pub has_user_data: bool,
     /// Id and path of the token's namespace, unless that is the root.
@@ -120,12 +124,20 @@ pub struct IssuedToken {
 /// Result of a request.
 pub type Outcome<'a> = Result<&'a Response, &'a Error>;
 
-/// A request whose entry was accepted. The entry of its response repeats these parts.
+/// A request whose entry was accepted or deferred. The entry of its response repeats these parts.
 #[derive(Debug, Default)]
 pub struct LoggedRequest {
     /// The fields `auth` and `request` as written, by device number.
     pub(super) common_fields: Vec<(u64, Vec<u8>)>,
     pub(super) details: RequestDetails,
+    pub(super) deferred: Mutex<Option<Acceptance>>,
+}
+
+impl LoggedRequest {
+    /// Returns whether the entry is only queued. The request must not change anything yet.
+    pub fn is_deferred(&self) -> bool {
+        self.deferred.lock().is_some()
+    }
 }
 
 /// Writes the fields of a JSON object.

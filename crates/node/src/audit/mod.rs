@@ -1,8 +1,9 @@
 //! Audit devices: they log each request before it is served, and its response before it is sent.
 //!
-//! The [`Broker`] sends each entry to all devices, and waits until one has accepted it, which means that the kernel has
-//! the whole line. Each device has its own queue, timeout and task, so that a hanging device delays no other. [`entry`]
-//! defines the format of entries, [`redact`] alone decides which parts are readable, and `shorten` limits their size.
+//! The [`Broker`] sends each entry to all devices, and waits until one has accepted it: a file has synced the line, or
+//! else the kernel has it. Each device has its own queue, timeout and task, so that a hanging device delays no other.
+//! [`entry`] defines the format of entries, [`redact`] alone decides which parts are readable, and `shorten` limits
+//! their size.
 
 pub mod broker;
 pub mod chain;

@@ -205,6 +205,11 @@ impl Options {
         }
     }
 
+    /// Returns whether an entry that the device has accepted survives a power cut.
+    pub fn is_durable(&self) -> bool {
+        matches!(&self.target, Target::File(file) if file.sync)
+    }
+
     /// Checks the options of a device of type `kind`.
     ///
     /// # Errors
@@ -298,8 +303,8 @@ fn parse_file_target(given: &OptionReader<'_>, origin: DefinitionSource<'_>) -> 
         }
     }
     let sync = match given.text("sync") {
-        None | Some("none" | "false") => false,
-        Some("data" | "true") => true,
+        Some("none" | "false") => false,
+        None | Some("data" | "true") => true,
         Some(other) => return Err(format!("sync: expected \"none\" or \"data\", not {other:?}")),
     };
     let low_space = given.number("low_space_bytes")?.unwrap_or(LOW_SPACE);
@@ -444,7 +449,7 @@ mod tests {
         let targets = guide.map(|(kind, options)| parse(kind, options, DefinitionSource::Config).unwrap().target);
         let path = PathBuf::from("/var/log/vault/audit.log");
         let rotation = Rotation::default();
-        let file = FileTarget { path, mode: Some(0o600), careful: false, sync: false, rotation, low_space: LOW_SPACE };
+        let file = FileTarget { path, mode: Some(0o600), careful: false, sync: true, rotation, low_space: LOW_SPACE };
         assert_eq!(targets[0], Target::File(file));
         assert_eq!(targets[1], Target::Syslog { facility: 4, tag: "vault".into(), rfc5424: false, socket: None });
         assert_eq!(targets[2], Target::Tcp("logstash.internal:9200".into()));

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, ready};
+use futures_util::future::{BoxFuture, join_all, ready};
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 use tokio::sync::RwLock;
@@ -31,17 +31,19 @@ struct SmallDisk {
     full: Arc<AtomicBool>,
     /// A write lock on this prevents that files are opened.
     hung: Arc<RwLock<()>>,
+    /// Number of finished syncs of files. A lock on it delays them.
+    syncs: Arc<RwLock<usize>>,
 }
 
-struct SmallFile(Box<dyn FileSource>, Arc<AtomicBool>);
+struct SmallFile(Box<dyn FileSource>, Arc<AtomicBool>, Arc<RwLock<usize>>);
 
 impl DiskSource for SmallDisk {
     fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
         let (opening, full) = (DiskSource::open(&self.inner, path, open), Arc::clone(&self.full));
-        let hung = Arc::clone(&self.hung);
+        let (hung, syncs) = (Arc::clone(&self.hung), Arc::clone(&self.syncs));
         Box::pin(async move {
             drop(hung.read().await);
-            Ok(Box::new(SmallFile(opening.await?, full)) as Box<dyn FileSource>)
+            Ok(Box::new(SmallFile(opening.await?, full, syncs)) as Box<dyn FileSource>)
         })
     }
     fn rename(&self, from: PathBuf, to: PathBuf) -> BoxFuture<'static, io::Result<()>> {
@@ -82,7 +84,11 @@ impl FileSource for SmallFile {
         })
     }
     fn sync(&self) -> BoxFuture<'static, io::Result<()>> {
-        self.0.sync()
+        let (sync, syncs) = (self.0.sync(), Arc::clone(&self.2));
+        Box::pin(async move {
+            *syncs.write().await += 1;
+            sync.await
+        })
     }
     fn len(&self) -> BoxFuture<'static, io::Result<u64>> {
         self.0.len()
@@ -199,7 +205,8 @@ async fn log(broker: &Broker, request: &Request, outcome: Outcome<'_>) -> Result
         refusal: None,
         headers: &headers,
     };
-    let logged = broker.log_request(&event, Default::default()).await?;
+    let details = RequestDetails { is_deferred: request.operation == Operation::Read, ..RequestDetails::default() };
+    let logged = broker.log_request(&event, details).await?;
     broker.log_response(&event, &logged, outcome, Default::default()).await
 }
 
@@ -252,6 +259,39 @@ async fn entries_have_the_fields_that_the_guides_query() {
         (&failure["error"], &failure["response"]["data"]["error"]),
         (&json!("invalid request"), &json!("invalid request"))
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_needs_one_sync_and_concurrent_requests_share_theirs() {
+    for (options, operation, requests, syncs) in [
+        (&[][..], Operation::Update, 1, 2),
+        (&[], Operation::Read, 1, 1),
+        (&[], Operation::Update, 20, 2),
+        (&[], Operation::Read, 20, 1),
+        (&[("sync", "none")], Operation::Update, 1, 0),
+    ] {
+        let world = make_fixture();
+        world.broker.set_devices(vec![file_device("file/", options)], &BTreeMap::new());
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        let (sent, answer) = (Request { operation, ..request(json!({})) }, Response::empty());
+        assert!(
+            join_all((0..requests).map(|_| log(&world.broker, &sent, Ok(&answer)))).await.iter().all(Result::is_ok)
+        );
+        assert_eq!((world.lines().len(), *world.disk.syncs.read().await), (2 * requests, syncs), "{operation:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_faster_device_answers_only_for_a_file_that_fails() {
+    let world = make_fixture();
+    let quick = device_spec("quick/", "file", &[("file_path", "discard")]);
+    world.broker.set_devices(vec![quick, file_device("file/", &[])], &BTreeMap::new());
+    let _hanging = world.disk.syncs.read().await;
+    for seconds in [2, 0] {
+        let began = tokio::time::Instant::now();
+        log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
+        assert_eq!(began.elapsed().as_secs(), seconds);
+    }
 }
 
 #[tokio::test]

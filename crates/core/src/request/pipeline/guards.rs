@@ -4,13 +4,12 @@ use std::pin::pin;
 
 use crate::Core;
 use crate::api::endpoint::AnonymousHandler;
-use crate::request::audit::AuditReceipt;
 use crate::request::authorize::{AuthorizedRequest, RouteMatch};
 use crate::request::external::NextStep;
 use crate::request::login::SEAL_PATH;
 use crate::request::pipeline::access::Access;
 use crate::request::pipeline::attempt::Attempt;
-use crate::request::pipeline::consistency::catch_up;
+use crate::request::pipeline::consistency::{catch_up, is_read};
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::tenants::{brief_owner, slot_owner};
 use crate::request::pipeline::{namespace, standby};
@@ -64,6 +63,9 @@ pub(super) async fn run_attempt(core: &Core, request: &Request, state: &mut Requ
     // 8. An answer without a commit comes from one state, which has all acknowledged writes.
     attempt.verify_reads(epoch, &done).await?;
     let done = if attempt.state.on_standby { standby::keep_if_final(&attempt, done)? } else { done? };
+    if !matches!(done.next, NextStep::Respond(_)) || !attempt.txn.is_read_only() {
+        attempt.confirm_audit().await?;
+    }
     // 9. The commit fails if anything that steps 3 to 7 have read has changed.
     if matches!(done.next, NextStep::Respond(_)) && attempt.txn.written_bytes() <= INLINE_BYTES {
         return attempt.finish(done).await;
@@ -165,13 +167,26 @@ impl Attempt<'_> {
         if let Err(error @ (Error::Standby | Error::Conflict)) = authorized {
             return Err(error.clone());
         }
-        let (mode, mount) = (state.target.audit_mode(), routed.map(|routed| &routed.mount));
+        let mode = (state.target.audit_mode(), is_read(request) || state.target.is_read_only());
+        let mount = routed.map(|routed| &routed.mount);
         let audited = core.audit_request(Some(unsealed), request, mode, caller.as_ref(), mount, authorized).await;
         state.skips_audit = audited.is_err();
         state.record_time(core, RequestStep::Audit);
         // If the audit devices of a standby refuse the entry, those of the active node may accept it.
         state.audit_receipt = Some(audited.map_err(|error| if state.on_standby { Error::Standby } else { error })?);
         Ok(())
+    }
+
+    /// Waits for a deferred audit entry, because the request is about to change something.
+    async fn confirm_audit(&mut self) -> Result<()> {
+        let receipt = self.state.audit_receipt()?;
+        if !receipt.is_deferred() {
+            return Ok(());
+        }
+        let confirmed = Box::pin(self.core.confirm_audit(receipt)).await;
+        self.state.skips_audit = confirmed.is_err();
+        self.state.record_time(self.core, RequestStep::Audit);
+        confirmed
     }
 
     /// Counts one use of a token with a limited number of uses, in a separate commit. Returns whether it counted one.
@@ -185,7 +200,7 @@ impl Attempt<'_> {
         if is_counted || ends_token || target.needs_no_policy() {
             return Ok(false);
         }
-        let _audited: &AuditReceipt = self.state.audit_receipt()?;
+        self.confirm_audit().await?;
         self.ensure_linearizable().await?;
         let seals = is_allowed && self.request.path == SEAL_PATH;
         let epoch = self.txn.raw_txn().epoch();

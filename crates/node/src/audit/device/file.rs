@@ -79,8 +79,8 @@ impl LogFile {
         let mut file = match self.disk.open_log(&self.target.path, look).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.disk.create_dir_all(self.directory()).await.map_err(advise)?;
-                if let Some(above) = self.directory().parent().filter(|_| self.target.sync) {
-                    self.disk.sync_dir(above).await?;
+                for above in self.directory().ancestors().skip(1) {
+                    self.sync_directory(above).await?;
                 }
                 self.disk.open_log(&self.target.path, look).await?
             }
@@ -94,10 +94,8 @@ impl LogFile {
             let open = LogFileOptions { mode: self.target.mode, ..look };
             file = self.disk.open_log(&self.target.path, open).await?;
         }
-        if self.target.sync {
-            // Syncing the file does not sync its name, so sync the directory too.
-            self.disk.sync_dir(self.directory()).await?;
-        }
+        // Syncing the file does not sync its name.
+        self.sync_directory(self.directory()).await?;
         self.len = file.size().await?;
         self.first_entry_time = first_entry_time(&head);
         if !self.is_tail_checked {
@@ -106,6 +104,21 @@ impl LogFile {
         }
         self.file = Some(file.clone());
         Ok(file)
+    }
+
+    /// Skips a directory that the server may not read, or that is read-only: the name in it is then an administrator's work.
+    async fn sync_directory(&self, directory: &Path) -> io::Result<()> {
+        if !self.target.sync {
+            return Ok(());
+        }
+        match self.disk.sync_dir(if directory.as_os_str().is_empty() { Path::new(".") } else { directory }).await {
+            Err(error)
+                if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem) =>
+            {
+                Ok(())
+            }
+            synced => ignore_missing_support(synced),
+        }
     }
 
     /// Finds an incomplete entry that a crash left at the end of the file, so that the next write removes it. The hash
@@ -192,7 +205,7 @@ impl LogFile {
         self.len += len;
         self.first_entry_time = self.first_entry_time.or(Some(now));
         if self.target.sync {
-            self.open().await?.sync().await?;
+            ignore_missing_support(self.open().await?.sync().await)?;
         }
         Ok(())
     }
@@ -250,6 +263,14 @@ impl LogFile {
             self.disk.remove(&self.directory().join(archive)).await?;
         }
         Ok(())
+    }
+}
+
+/// Some network and FUSE file systems have no sync. Their logs must still work.
+fn ignore_missing_support(synced: io::Result<()>) -> io::Result<()> {
+    match synced {
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => Ok(()),
+        synced => synced,
     }
 }
 

@@ -26,8 +26,8 @@ use holdfast_base::runtime::shares::{ShareTable, TenantId};
 use holdfast_base::runtime::{Offload, Runtime};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metrics;
+pub(super) use queue::{Acceptance, Refusal, RefusalReasons, WriteAck};
 use queue::{DeviceState, QueuedLine, ROOM_BYTES};
-pub(super) use queue::{Refusal, RefusalReasons, WriteAck};
 use sink::Sink;
 use writer::{Writer, format_line};
 
@@ -96,6 +96,17 @@ impl Device {
 
     /// Queues an entry for the device. Never waits.
     pub(super) fn enqueue(&self, entry: Vec<u8>, tenant: Option<TenantId>, vote: Option<&WriteAck>) {
+        self.defer(entry, tenant, vote);
+        self.flush();
+    }
+
+    /// Lets the device write all queued entries.
+    pub(super) fn flush(&self) {
+        self.shared.flush();
+    }
+
+    /// Queues an entry that the device writes together with the next one, or at its next check.
+    pub(super) fn defer(&self, entry: Vec<u8>, tenant: Option<TenantId>, vote: Option<&WriteAck>) {
         let text = self.format_within_limit(entry);
         let mut queue = self.shared.lock();
         let share = match self.shared.find_room(&queue, tenant, text.len()) {
@@ -108,14 +119,17 @@ impl Device {
             }
         };
         // A device in trouble gets the entry too, but no request waits for it.
-        let vote = vote.filter(|_| queue.failure.is_none()).cloned();
+        let vote = vote.filter(|_| queue.failure.is_none()).map(|vote| vote.copy_for_device(self.options.is_durable()));
         queue.bytes += text.len();
         if share.is_none() {
             queue.root_bytes += text.len();
         }
         queue.lines.push_back(QueuedLine { text, ack: vote, share });
-        drop(queue);
-        self.shared.wakeup.notify_one();
+        // No request will flush an entry that it does not wait for.
+        if queue.failure.is_some() {
+            drop(queue);
+            self.flush();
+        }
     }
 
     /// Returns the line of an entry, without the excluded fields, and shortened if necessary.
@@ -191,6 +205,7 @@ impl Device {
 
 impl Drop for CloseGuard {
     fn drop(&mut self) {
+        self.0.flush();
         self.0.lock().closed = true;
         self.0.wakeup.notify_one();
     }

@@ -12,16 +12,29 @@ use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{Metric, Metrics};
 
-/// Reports to the waiting request that a device has written its entry. If all clones are dropped without a vote, no
+/// Reports to the waiting request that a device has written its entry. If all copies are dropped without a vote, no
 /// device will write it, and the request gets the reasons.
-#[derive(Clone)]
-pub(in crate::audit) struct WriteAck(Arc<AckState>);
+///
+/// The vote of a device that does not sync counts only when no *awaited* copy is left. Otherwise a socket would answer
+/// before each sync of a file, and a power cut would take the entry from both.
+pub(in crate::audit) struct WriteAck {
+    state: Arc<AckState>,
+    is_awaited: bool,
+}
 
-#[derive(Default)]
+/// Completes when an entry is accepted, or when no device will write it.
+pub(in crate::audit) type Acceptance = oneshot::Receiver<Result<(), RefusalReasons>>;
+
 struct AckState(Mutex<PendingAck>);
 
-/// The request that still waits, and the reasons so far.
-type PendingAck = (Option<oneshot::Sender<Result<(), RefusalReasons>>>, RefusalReasons);
+#[derive(Default)]
+struct PendingAck {
+    waiting: Option<oneshot::Sender<Result<(), RefusalReasons>>>,
+    reasons: RefusalReasons,
+    is_written: bool,
+    /// Number of awaited copies.
+    awaited: usize,
+}
 
 /// Paths of devices that work but cannot write this one entry, each with the reason.
 pub(in crate::audit) type RefusalReasons = Vec<(String, Refusal)>;
@@ -37,34 +50,59 @@ pub(in crate::audit) enum Refusal {
 }
 
 impl WriteAck {
-    pub(in crate::audit) fn new() -> (WriteAck, oneshot::Receiver<Result<(), RefusalReasons>>) {
+    /// The first copy is awaited, so drop it when all devices have the entry.
+    pub(in crate::audit) fn new() -> (WriteAck, Acceptance) {
         let (sender, accepted) = oneshot::channel();
-        (WriteAck(Arc::new(AckState(Mutex::new((Some(sender), RefusalReasons::new()))))), accepted)
+        let pending = PendingAck { waiting: Some(sender), awaited: 1, ..PendingAck::default() };
+        (WriteAck { state: Arc::new(AckState(Mutex::new(pending))), is_awaited: true }, accepted)
     }
 
-    pub(super) fn accept(&self) {
-        if let Some(waiting) = self.0.lock().0.take() {
-            let _ = waiting.send(Ok(()));
+    pub(super) fn copy_for_device(&self, is_durable: bool) -> WriteAck {
+        self.state.0.lock().awaited += usize::from(is_durable);
+        WriteAck { state: Arc::clone(&self.state), is_awaited: is_durable }
+    }
+
+    /// Returns whether a device may still vote.
+    pub(in crate::audit) fn has_copies(&self) -> bool {
+        Arc::strong_count(&self.state) > 1
+    }
+
+    pub(super) fn accept(self) {
+        let mut pending = self.state.0.lock();
+        pending.is_written = true;
+        if self.is_awaited {
+            pending.answer(Ok(()));
         }
     }
 
     pub(super) fn refuse(&self, device: &str, reason: Refusal) {
-        self.0.lock().1.push((device.to_string(), reason));
+        self.state.0.lock().reasons.push((device.to_string(), reason));
     }
 }
 
-impl AckState {
-    fn lock(&self) -> MutexGuard<'_, PendingAck> {
-        self.0.lock()
+impl PendingAck {
+    fn answer(&mut self, result: Result<(), RefusalReasons>) {
+        if let Some(waiting) = self.waiting.take() {
+            let _ = waiting.send(result);
+        }
+    }
+}
+
+impl Drop for WriteAck {
+    fn drop(&mut self) {
+        let mut pending = self.state.0.lock();
+        pending.awaited -= usize::from(self.is_awaited);
+        if pending.is_written && pending.awaited == 0 {
+            pending.answer(Ok(()));
+        }
     }
 }
 
 impl Drop for AckState {
     fn drop(&mut self) {
-        let (waiting, reasons) = std::mem::take(&mut *self.lock());
-        if let Some(waiting) = waiting {
-            let _ = waiting.send(Err(reasons));
-        }
+        let mut pending = self.0.lock();
+        let reasons = std::mem::take(&mut pending.reasons);
+        pending.answer(Err(reasons));
     }
 }
 
@@ -79,6 +117,8 @@ pub(super) struct QueuedLine {
 #[derive(Default)]
 pub(super) struct Queue {
     pub lines: VecDeque<QueuedLine>,
+    /// Number of the first lines that are due. The others wait for a later line, to share its write and its sync.
+    pub due: usize,
     pub bytes: usize,
     /// The part of `bytes` that belongs to no tenant.
     pub root_bytes: usize,
@@ -114,6 +154,16 @@ pub(super) struct DeviceState {
 impl DeviceState {
     pub(super) fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock()
+    }
+
+    /// Makes all lines due.
+    pub(super) fn flush(&self) {
+        let mut queue = self.lock();
+        if queue.due < queue.lines.len() {
+            queue.due = queue.lines.len();
+            drop(queue);
+            self.wakeup.notify_one();
+        }
     }
 
     /// Checks that the queue has room for a line, and counts it for its tenant. Anybody may fill the queue, so that a burst

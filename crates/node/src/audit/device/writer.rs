@@ -81,7 +81,7 @@ impl Writer {
             }
             let (in_trouble, closed) = {
                 let queue = self.shared.lock();
-                (queue.failure.is_some(), queue.closed)
+                (queue.failure.is_some(), queue.closed && queue.due == 0)
             };
             if closed {
                 return;
@@ -89,6 +89,7 @@ impl Writer {
             let now = self.runtime.clock.boot();
             if in_trouble || checked.is_none_or(|checked| now.saturating_sub(checked) >= CHECK_PAUSE) {
                 self.check_writable().await;
+                self.shared.flush();
                 checked = Some(now);
             }
             let _ = tokio::time::timeout(CHECK_PAUSE, self.shared.wakeup.notified()).await;
@@ -99,7 +100,7 @@ impl Writer {
     fn take_batch(&self) -> Vec<QueuedLine> {
         let mut queue = self.shared.lock();
         let (mut batch, mut bytes) = (Vec::<QueuedLine>::new(), 0);
-        while let Some(next) = queue.lines.front()
+        while let Some(next) = queue.lines.front().filter(|_| queue.due > 0)
             && (batch.is_empty() || bytes + next.text.len() <= self.runtime.limits.audit_batch_bytes)
         {
             bytes += next.text.len();
@@ -110,6 +111,7 @@ impl Writer {
                 queue.root_bytes -= line.text.len();
             }
         }
+        queue.due = queue.due.saturating_sub(batch.len());
         queue.bytes -= bytes;
         queue.writing = !batch.is_empty();
         if queue.lines.is_empty() && queue.missed > 0 {
