@@ -12,8 +12,6 @@ use holdfast_backend::logical::route::{AuditMode, OperationSpec};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::token;
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::records::schema;
-use holdfast_base::runtime::shares::TenantId;
 use holdfast_kv::kv2::Kv2;
 use holdfast_node::audit::entry::{IssuedToken, ResponseDetails};
 use holdfast_node::audit::{AuditError, Event, LoggedRequest, MountInfo, Outcome, RequestDetails};
@@ -23,12 +21,8 @@ use holdfast_node::mounts::table::{Mount, MountClass, TuneValue};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store;
 
-/// The share of the audit queues for requests without a valid token. Their paths do not count, because any client could
-/// then fill the share of any tenant. No tenant has this number, which is that of the root.
-const ANONYMOUS: TenantId = TenantId(schema::NAMESPACE_ROOT);
-
 const SHARE_FULL: &str =
-    "quota exceeded: too many audit entries of this tenant, or of requests without a token, wait to be written";
+    "quota exceeded: too many audit entries of this tenant, or of this client without a token, wait to be written";
 
 /// Proof that an audit device has the entry of a request, with the data for the entry of its response. The entry may be
 /// deferred, so call [`Core::confirm_audit`] before the request changes anything.
@@ -227,7 +221,7 @@ impl Core {
             details.tenant = child.as_ref().and_then(|child| Some(child.tenant()?.id));
             details.caller_namespace = child.map(|child| (child.public_id().to_string(), child.path().to_string()));
         } else {
-            details.tenant = Some(ANONYMOUS);
+            details.is_anonymous = true;
         }
         if let (Some(unsealed), Ok(Some(authorized))) = (unsealed, verdict)
             && caller.is_some()

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::definition::Definition;
-use super::device::{Acceptance, Device, Refusal, RefusalReasons, WriteAck};
+use super::device::{Acceptance, Device, Owner, Refusal, RefusalReasons, WriteAck};
 use super::entry::{self, Event, LoggedRequest, Outcome, RelatedPath, RequestDetails, ResponseDetails};
 use super::filter::EntryFilter;
 use super::options::Options;
@@ -136,7 +136,7 @@ impl Broker {
         let device = self.start_device(DeviceSpec { signs: false, ..wanted }, Some(trial));
         let (vote, accepted) = WriteAck::new();
         let notice = entry::notice_line(self.runtime.clock.now(), "request", "sys/audit/test", None);
-        device.enqueue(notice, None, Some(&vote));
+        device.enqueue(notice, Owner::Root, Some(&vote));
         drop(vote);
         match tokio::time::timeout(deadline, accepted).await {
             Ok(Ok(Ok(()))) => Ok(()),
@@ -168,7 +168,7 @@ impl Broker {
                     let common = entry::format_common_fields(event, &logged.details, &device.redactor);
                     device.defer(
                         entry::request_line(event, &common, &device.redactor),
-                        logged.details.tenant,
+                        logged.details.owner(event.request),
                         Some(&vote),
                     );
                     logged.common_fields.push((device.number, common));
@@ -243,7 +243,7 @@ impl Broker {
                         entry::response_line(event, &logged.details, outcome, facts, &common, &device.redactor)
                     }
                 };
-                device.enqueue(line, logged.details.tenant, Some(&vote));
+                device.enqueue(line, logged.details.owner(event.request), Some(&vote));
             }
         })
         .await;
@@ -287,7 +287,11 @@ impl Broker {
     /// Writes an entry of type `kind` about the audit log itself to all devices. Does not wait for it.
     pub fn log_notice(&self, kind: &str, said: &Value) {
         for device in self.devices().iter() {
-            device.enqueue(entry::notice_line(self.runtime.clock.now(), kind, "sys/audit", Some(said)), None, None);
+            device.enqueue(
+                entry::notice_line(self.runtime.clock.now(), kind, "sys/audit", Some(said)),
+                Owner::Root,
+                None,
+            );
         }
     }
 
@@ -302,7 +306,11 @@ impl Broker {
         }
         let (vote, accepted) = WriteAck::new();
         for device in devices.iter() {
-            device.enqueue(entry::notice_line(self.runtime.clock.now(), kind, path, Some(said)), None, Some(&vote));
+            device.enqueue(
+                entry::notice_line(self.runtime.clock.now(), kind, path, Some(said)),
+                Owner::Root,
+                Some(&vote),
+            );
         }
         drop(vote);
         self.wait_for_acceptance(&devices, accepted).await

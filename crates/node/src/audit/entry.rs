@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use super::device::Acceptance;
+use super::device::{Acceptance, Owner};
 use super::redact::{Redactor, contains_token, first_chars, without_headers};
 use super::shorten::find_field;
 use holdfast_backend::logical::envelope::write_json;
@@ -96,12 +96,23 @@ pub struct RequestDetails {
     pub namespace_policies: BTreeMap<String, Vec<String>>,
     /// The tenant whose share of the queues the entries take; `None` for a token of the root namespace.
     pub tenant: Option<TenantId>,
+    /// Whether the request has no valid token. Its entries then take the share of its client's address.
+    pub is_anonymous: bool,
     /// The rules that have allowed the request.
     pub acl: Option<Arc<Acl>>,
     /// Positions of the path's segments whose case these rules have ignored.
     pub caseless: Vec<usize>,
     /// Id and path of the namespace of each further layer of these rules.
     pub lower_namespaces: Vec<(String, String)>,
+}
+
+impl RequestDetails {
+    pub(super) fn owner(&self, request: &Request) -> Owner {
+        match self.is_anonymous {
+            true => Owner::client(&request.client.address),
+            false => self.tenant.map_or(Owner::Root, Owner::Tenant),
+        }
+    }
 }
 
 /// Facts about a response that its entry needs in addition to the [`Outcome`].

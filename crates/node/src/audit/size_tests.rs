@@ -238,6 +238,22 @@ async fn a_tenant_that_fills_the_queue_leaves_the_others_their_shares() {
     log_padded(&broker, Some(1), MIB - 10_000).await.unwrap();
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_client_without_a_token_leaves_the_others_their_shares() {
+    let broker = Collector::default().start_broker(&[]);
+    let flood = ["2001:db8::1"; 21].into_iter().chain(["2001:db8::2"]);
+    let others = ["10.0.0.1", "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5", "10.0.0.6"];
+    // Twenty entries fit into the queue, one into the share of a client, and five into the reserve of all clients.
+    let log = async |address: &str| {
+        let mut sent = request(json!({ "n".repeat(400_000): "" }));
+        sent.client.address = address.into();
+        let details = RequestDetails { is_anonymous: true, ..RequestDetails::default() };
+        broker.log_request(&event(&sent, None), details).await.is_ok()
+    };
+    let done = join_all(flood.chain(others).map(&log)).await;
+    assert_eq!(Vec::from_iter((0..done.len()).filter(|at| !done[*at])), [20, 21, 23, 28]);
+}
+
 proptest! {
     #[test]
     fn a_shortened_entry_is_json_with_all_other_fields(

@@ -22,11 +22,10 @@ use super::shorten::shorten;
 use super::{chain, jsonx};
 use chain_state::SignerSlot;
 use holdfast_base::limits;
-use holdfast_base::runtime::shares::{ShareTable, TenantId};
 use holdfast_base::runtime::{Offload, Runtime};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metrics;
-pub(super) use queue::{Acceptance, Refusal, RefusalReasons, WriteAck};
+pub(super) use queue::{Acceptance, Owner, Refusal, RefusalReasons, WriteAck};
 use queue::{DeviceState, QueuedLine, ROOM_BYTES};
 use sink::Sink;
 use writer::{Writer, format_line};
@@ -63,13 +62,8 @@ impl Device {
         let signer = SignerSlot::default();
         signer.set(Some(&salt).filter(|_| signs));
         let path = definition.path.clone();
-        let shared = Arc::new(DeviceState {
-            queue: Mutex::default(),
-            wakeup: Notify::new(),
-            shares: ShareTable::default(),
-            path,
-            metrics: metrics.clone(),
-        });
+        let shared =
+            Arc::new(DeviceState { queue: Mutex::default(), wakeup: Notify::new(), path, metrics: metrics.clone() });
         let sink = Sink::new(&options, &signer, runtime);
         tokio::spawn(Writer::new(Arc::clone(&shared), sink, &options, runtime, trial).run());
         let close_guard = Arc::new(CloseGuard(Arc::clone(&shared)));
@@ -95,8 +89,8 @@ impl Device {
     }
 
     /// Queues an entry for the device. Never waits.
-    pub(super) fn enqueue(&self, entry: Vec<u8>, tenant: Option<TenantId>, vote: Option<&WriteAck>) {
-        self.defer(entry, tenant, vote);
+    pub(super) fn enqueue(&self, entry: Vec<u8>, owner: Owner, vote: Option<&WriteAck>) {
+        self.defer(entry, owner, vote);
         self.flush();
     }
 
@@ -106,11 +100,11 @@ impl Device {
     }
 
     /// Queues an entry that the device writes together with the next one, or at its next check.
-    pub(super) fn defer(&self, entry: Vec<u8>, tenant: Option<TenantId>, vote: Option<&WriteAck>) {
+    pub(super) fn defer(&self, entry: Vec<u8>, owner: Owner, vote: Option<&WriteAck>) {
         let text = self.format_within_limit(entry);
         let mut queue = self.shared.lock();
-        let share = match self.shared.find_room(&queue, tenant, text.len()) {
-            Ok(share) => share,
+        let is_in_reserve = match queue.find_room(owner, text.len()) {
+            Ok(is_in_reserve) => is_in_reserve,
             Err(reason) => {
                 if let Some(vote) = vote {
                     vote.refuse(&self.definition.path, reason);
@@ -120,11 +114,7 @@ impl Device {
         };
         // A device in trouble gets the entry too, but no request waits for it.
         let vote = vote.filter(|_| queue.failure.is_none()).map(|vote| vote.copy_for_device(self.options.is_durable()));
-        queue.bytes += text.len();
-        if share.is_none() {
-            queue.root_bytes += text.len();
-        }
-        queue.lines.push_back(QueuedLine { text, ack: vote, share });
+        queue.push(QueuedLine { text, ack: vote, owner, is_in_reserve });
         // No request will flush an entry that it does not wait for.
         if queue.failure.is_some() {
             drop(queue);

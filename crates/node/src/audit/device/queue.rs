@@ -1,13 +1,14 @@
 //! The queue of a device, and the acknowledgements that requests wait for.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
 
 use holdfast_base::limits;
-use holdfast_base::runtime::shares::{Share, ShareTable, TenantId};
+use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{Metric, Metrics};
@@ -43,7 +44,7 @@ pub(in crate::audit) type RefusalReasons = Vec<(String, Refusal)>;
 pub(in crate::audit) enum Refusal {
     #[error("too many entries wait to be written")]
     QueueFull,
-    #[error("too many entries of the same tenant wait to be written")]
+    #[error("too many entries of the same tenant or client wait to be written")]
     ShareFull,
     #[error("{address}: an entry of {bytes} bytes is too long")]
     TooLong { address: String, bytes: usize },
@@ -110,8 +111,30 @@ pub(super) struct QueuedLine {
     pub text: Bytes,
     /// `None` if no request waits for this line.
     pub ack: Option<WriteAck>,
-    /// The tenant's part of the queue, until the line leaves the queue.
-    pub share: Option<Share>,
+    pub owner: Owner,
+    /// Whether the line has taken room in the reserve.
+    pub is_in_reserve: bool,
+}
+
+/// The caller whose share of the queue a line takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::audit) enum Owner {
+    /// The server itself, and tokens of the root namespace.
+    Root,
+    Tenant(TenantId),
+    /// A client without a valid token, by its address. Its path does not count, because it could then fill the share of
+    /// any tenant.
+    Client(Option<IpAddr>),
+}
+
+impl Owner {
+    pub(in crate::audit) fn client(address: &str) -> Owner {
+        Owner::Client(address.parse().ok().map(|address: IpAddr| match address.to_canonical() {
+            // One host has a whole network of IPv6.
+            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+            address => address,
+        }))
+    }
 }
 
 #[derive(Default)]
@@ -120,8 +143,10 @@ pub(super) struct Queue {
     /// Number of the first lines that are due. The others wait for a later line, to share its write and its sync.
     pub due: usize,
     pub bytes: usize,
-    /// The part of `bytes` that belongs to no tenant.
-    pub root_bytes: usize,
+    /// The parts of `bytes` by owner.
+    held: BTreeMap<Owner, usize>,
+    /// Bytes that all clients without a token have in the reserve.
+    client_reserve: usize,
     /// Entries lost since the last written entry, because the queue was full.
     pub missed: u64,
     /// All entries that this device has lost.
@@ -141,12 +166,62 @@ pub(super) struct Queue {
     pub closed: bool,
 }
 
+impl Queue {
+    /// Checks that the queue has room for a line, and returns whether that room is in the reserve. Anybody may fill the queue,
+    /// so that a burst at a healthy device loses nothing. The others then get their shares in the reserve. Its last share is
+    /// for the tokens of the root namespace, so that operators can still act.
+    pub(super) fn find_room(&self, owner: Owner, bytes: usize) -> Result<bool, Refusal> {
+        let total = self.bytes + bytes;
+        if total <= limits::AUDIT_QUEUE_BYTES || self.lines.is_empty() {
+            return Ok(false);
+        }
+        let most = limits::AUDIT_QUEUE_BYTES + RESERVE_BYTES - if owner == Owner::Root { 0 } else { SHARE_BYTES };
+        // The lines of a blocked device wait through no fault of a tenant.
+        if total > most || self.failure.is_some() {
+            return Err(Refusal::QueueFull);
+        }
+        let exceeds = |held: usize, share: usize| held > 0 && held + bytes > share;
+        let held = self.held.get(&owner).copied().unwrap_or(0);
+        match owner {
+            Owner::Root if exceeds(held, SHARE_BYTES) => Err(Refusal::QueueFull),
+            Owner::Tenant(_) if exceeds(held, SHARE_BYTES) => Err(Refusal::ShareFull),
+            Owner::Client(_) if exceeds(held, CLIENT_BYTES) || exceeds(self.client_reserve, SHARE_BYTES) => {
+                Err(Refusal::ShareFull)
+            }
+            _ => Ok(true),
+        }
+    }
+
+    pub(super) fn push(&mut self, line: QueuedLine) {
+        self.bytes += line.text.len();
+        self.client_reserve += line.client_reserve();
+        *self.held.entry(line.owner).or_default() += line.text.len();
+        self.lines.push_back(line);
+    }
+
+    pub(super) fn pop(&mut self) -> Option<QueuedLine> {
+        let line = self.lines.pop_front()?;
+        self.due = self.due.saturating_sub(1);
+        self.bytes -= line.text.len();
+        self.client_reserve -= line.client_reserve();
+        match self.held.get_mut(&line.owner) {
+            Some(held) if *held > line.text.len() => *held -= line.text.len(),
+            _ => _ = self.held.remove(&line.owner),
+        }
+        Some(line)
+    }
+}
+
+impl QueuedLine {
+    fn client_reserve(&self) -> usize {
+        if self.is_in_reserve && matches!(self.owner, Owner::Client(_)) { self.text.len() } else { 0 }
+    }
+}
+
 pub(super) struct DeviceState {
     pub queue: Mutex<Queue>,
     /// Wakes the device's task.
     pub wakeup: Notify,
-    /// Bytes of each tenant in the queue.
-    pub shares: ShareTable,
     pub path: String,
     pub metrics: Metrics,
 }
@@ -164,30 +239,6 @@ impl DeviceState {
             drop(queue);
             self.wakeup.notify_one();
         }
-    }
-
-    /// Checks that the queue has room for a line, and counts it for its tenant. Anybody may fill the queue, so that a burst
-    /// at a healthy device loses nothing. The others then get their shares in the reserve. Its last share is for the tokens of
-    /// the root namespace, so that operators can still act.
-    pub(super) fn find_room(
-        &self,
-        queue: &Queue,
-        tenant: Option<TenantId>,
-        bytes: usize,
-    ) -> Result<Option<Share>, Refusal> {
-        let total = queue.bytes + bytes;
-        if total > limits::AUDIT_QUEUE_BYTES && !queue.lines.is_empty() {
-            let most = limits::AUDIT_QUEUE_BYTES + RESERVE_BYTES - tenant.map_or(0, |_| SHARE_BYTES);
-            // The lines of a blocked device wait through no fault of a tenant.
-            if total > most || queue.failure.is_some() {
-                return Err(Refusal::QueueFull);
-            }
-            let held = tenant.map_or(queue.root_bytes, |tenant| self.shares.held_by(tenant));
-            if held > 0 && held + bytes > SHARE_BYTES {
-                return Err(tenant.map_or(Refusal::QueueFull, |_| Refusal::ShareFull));
-            }
-        }
-        Ok(tenant.and_then(|tenant| self.shares.try_take(tenant, bytes, usize::MAX)))
     }
 
     /// Counts a lost entry.
@@ -224,6 +275,9 @@ const RESERVE_BYTES: usize = limits::AUDIT_QUEUE_BYTES;
 
 /// Bytes that one tenant may have in a full queue and its reserve.
 const SHARE_BYTES: usize = RESERVE_BYTES / 4;
+
+/// The same for one client without a token. All of them together have one share of the reserve.
+const CLIENT_BYTES: usize = SHARE_BYTES / 4;
 
 /// Free space below which a queue counts as full. Most entries are shorter.
 pub(super) const ROOM_BYTES: usize = 16 << 10;

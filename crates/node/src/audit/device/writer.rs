@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use super::pieces::{is_long, is_too_long};
-use super::queue::{DeviceState, QueuedLine, ROOM_BYTES, Refusal};
+use super::queue::{DeviceState, Owner, QueuedLine, ROOM_BYTES, Refusal};
 use super::sink::Sink;
 use crate::audit::options::{Format, Options};
 use crate::audit::{entry, jsonx};
@@ -104,21 +104,14 @@ impl Writer {
             && (batch.is_empty() || bytes + next.text.len() <= self.runtime.limits.audit_batch_bytes)
         {
             bytes += next.text.len();
-            batch.extend(queue.lines.pop_front());
+            batch.extend(queue.pop());
         }
-        for line in &mut batch {
-            if line.share.take().is_none() {
-                queue.root_bytes -= line.text.len();
-            }
-        }
-        queue.due = queue.due.saturating_sub(batch.len());
-        queue.bytes -= bytes;
         queue.writing = !batch.is_empty();
         if queue.lines.is_empty() && queue.missed > 0 {
             let missed = std::mem::take(&mut queue.missed);
             let notice = entry::notice_line(self.runtime.clock.now(), "missed", "sys/audit", Some(&missed.into()));
             let text = format_line(self.options.exclusions.apply(notice), &self.options);
-            batch.push(QueuedLine { text, ack: None, share: None });
+            batch.push(QueuedLine { text, ack: None, owner: Owner::Root, is_in_reserve: false });
         }
         batch
     }
