@@ -1,5 +1,6 @@
 //! Clusters of real processes whose members join, fail and leave.
 
+mod audit;
 mod auto_join;
 mod availability;
 mod consul;

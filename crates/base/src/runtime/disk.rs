@@ -118,12 +118,25 @@ pub trait DiskSource: Send + Sync + 'static {
     fn mount_table(&self) -> Option<String> {
         None
     }
+    /// Returns the stream of this process that a path leads to; `None` for a regular file.
+    fn stream_at(&self, path: PathBuf) -> BoxFuture<'static, Option<StandardStream>> {
+        let _ = path;
+        Box::pin(std::future::ready(None))
+    }
     /// Resolves all links in a path. Missing parts stay as they are.
     fn real_path(&self, path: PathBuf) -> BoxFuture<'static, io::Result<PathBuf>> {
         Box::pin(std::future::ready(Ok(path)))
     }
     /// Returns the number of bytes that this process can still write.
     fn free_space(&self, path: PathBuf) -> BoxFuture<'static, io::Result<u64>>;
+}
+
+/// `/dev/stdout`, `/dev/stderr` or `/dev/null`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StandardStream {
+    Output,
+    Error,
+    Null,
 }
 
 /// A lock on a file, released when dropped.
@@ -303,6 +316,11 @@ impl Disk {
     #[must_use]
     pub fn for_audit_logs(&self) -> Disk {
         self.0.for_logs().unwrap_or_else(|| self.clone())
+    }
+
+    /// See [`DiskSource::stream_at`].
+    pub async fn stream_at(&self, path: &Path) -> Option<StandardStream> {
+        self.0.stream_at(path.to_path_buf()).await
     }
 
     /// Reads a whole file.

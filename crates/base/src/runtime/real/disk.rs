@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::runtime::disk::{
-    AppendError, DirEntry, Disk, DiskSource, FileLock, FileOptions, FileSource, LogFileOptions,
+    AppendError, DirEntry, Disk, DiskSource, FileLock, FileOptions, FileSource, LogFileOptions, StandardStream,
 };
 use crate::runtime::offload::{Offload, Pool};
 use crate::sync::Mutex;
@@ -140,6 +140,20 @@ impl DiskSource for RealDisk {
             }
             Ok(path)
         })
+    }
+
+    fn stream_at(&self, path: PathBuf) -> BoxFuture<'static, Option<StandardStream>> {
+        let find = self.run_on_pool(move || {
+            let found = fs::metadata(path)?;
+            let is_it = |path| fs::metadata(path).is_ok_and(|it| (it.dev(), it.ino()) == (found.dev(), found.ino()));
+            let streams = [
+                ("/dev/null", StandardStream::Null),
+                ("/dev/stdout", StandardStream::Output),
+                ("/dev/stderr", StandardStream::Error),
+            ];
+            Ok(streams.into_iter().find(|(path, _)| !found.is_file() && is_it(*path)).map(|(_, stream)| stream))
+        });
+        Box::pin(async move { find.await.unwrap_or(None) })
     }
 
     fn open_log(&self, path: PathBuf, open: LogFileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {

@@ -11,7 +11,7 @@ use super::pieces::concat_lines;
 use crate::audit::chain;
 use crate::audit::options::FileTarget;
 use holdfast_base::limits;
-use holdfast_base::runtime::disk::{AppendError, LogFileOptions};
+use holdfast_base::runtime::disk::{AppendError, LogFileOptions, StandardStream};
 use holdfast_base::runtime::path_advice::with_remedy;
 use holdfast_base::runtime::{Disk, File, UnixTime};
 
@@ -19,6 +19,8 @@ pub(super) struct LogFile {
     disk: Disk,
     target: FileTarget,
     file: Option<File>,
+    /// The stream that the path is a link to.
+    stream: Option<StandardStream>,
     /// Position to cut the file to before the next write, because an incomplete entry begins there.
     cut_to: Option<u64>,
     /// Size of the file, unless another process has cut it.
@@ -43,6 +45,7 @@ impl LogFile {
             disk,
             target: target.clone(),
             file: None,
+            stream: None,
             cut_to: None,
             len: 0,
             first_entry_time: None,
@@ -56,7 +59,21 @@ impl LogFile {
 
     /// Reopens the file at the next write, after a rotation.
     pub(super) fn reopen(&mut self) {
-        self.file = None;
+        (self.file, self.stream) = (None, None);
+    }
+
+    /// Returns the stream that gets the entries, if an operator has replaced the file by a link to one.
+    pub(super) async fn linked_stream(&mut self) -> Option<StandardStream> {
+        if self.file.is_none() && self.stream.is_none() && !self.target.careful {
+            self.stream = self.disk.stream_at(&self.target.path).await;
+            if self.stream == Some(StandardStream::Null) {
+                tracing::warn!(
+                    "the audit log {} is a link to /dev/null: discarding its entries",
+                    self.target.path.display()
+                );
+            }
+        }
+        self.stream
     }
 
     /// Returns the free bytes of the disk at the last check.

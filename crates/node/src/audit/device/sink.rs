@@ -14,13 +14,13 @@ use super::queue::QueuedLine;
 use super::socket::{Address, Socket};
 use super::syslog::SyslogFormat;
 use crate::audit::options::{Options, Target};
+use holdfast_base::runtime::disk::StandardStream;
 use holdfast_base::runtime::{Offload, Pool, Runtime, UnixTime};
 
 /// Target of a device.
 pub(super) enum Sink {
-    File(LogFile),
-    Standard(Offload, bool),
-    Discard,
+    File(LogFile, Offload),
+    Standard(StandardStream, Offload),
     Socket(Socket, Option<SyslogFormat>),
 }
 
@@ -30,11 +30,11 @@ impl Sink {
         match &options.target {
             Target::File(file) => {
                 let chained = options.chain.then(|| ChainState::new(signer.clone(), &options.prefix));
-                Sink::File(LogFile::new(runtime.disk.for_audit_logs(), file, chained))
+                Sink::File(LogFile::new(runtime.disk.for_audit_logs(), file, chained), runtime.offload.clone())
             }
-            Target::StandardOutput => Sink::Standard(runtime.offload.clone(), false),
-            Target::StandardError => Sink::Standard(runtime.offload.clone(), true),
-            Target::Discard => Sink::Discard,
+            Target::StandardOutput => Sink::Standard(StandardStream::Output, runtime.offload.clone()),
+            Target::StandardError => Sink::Standard(StandardStream::Error, runtime.offload.clone()),
+            Target::Discard => Sink::Standard(StandardStream::Null, runtime.offload.clone()),
             Target::Tcp(address) => Sink::Socket(socket(Address::Tcp(address.clone())), None),
             Target::Tls(address, tls) => Sink::Socket(socket(Address::Tls(address.clone(), tls.clone())), None),
             Target::Udp(address) => Sink::Socket(socket(Address::Udp(address.clone())), None),
@@ -49,7 +49,7 @@ impl Sink {
 
     /// Returns whether a write that times out must still be awaited, because it continues in a thread.
     pub(super) fn is_uncancellable(&self) -> bool {
-        matches!(self, Sink::File(_) | Sink::Standard(..))
+        matches!(self, Sink::File(..) | Sink::Standard(..))
     }
 
     /// Returns how many of the first lines to write at once. A socket gets a long line alone, and each line alone after
@@ -67,7 +67,7 @@ impl Sink {
     }
 
     pub(super) fn reopen(&mut self) {
-        if let Sink::File(file) = self {
+        if let Sink::File(file, _) = self {
             file.reopen();
         }
     }
@@ -80,9 +80,12 @@ impl Sink {
     /// Checks that lines could be written, without writing one.
     pub(super) async fn check_writable(&mut self, now: UnixTime) -> io::Result<()> {
         match self {
-            Sink::File(file) => file.check_writable(now).await,
+            Sink::File(file, _) => match file.linked_stream().await {
+                Some(_) => Ok(()),
+                None => file.check_writable(now).await,
+            },
             Sink::Socket(socket, _) => socket.connect().await,
-            Sink::Standard(..) | Sink::Discard => Ok(()),
+            Sink::Standard(..) => Ok(()),
         }
     }
 
@@ -95,16 +98,11 @@ impl Sink {
     ) -> (usize, io::Result<()>) {
         let all = |result: io::Result<()>| (if result.is_ok() { lines.len() } else { 0 }, result);
         match self {
-            Sink::File(file) => all(file.write(lines, now).await),
-            Sink::Standard(offload, is_error) => {
-                let (text, is_error, progress) = (concat_lines(lines), *is_error, Arc::clone(progress));
-                let write = move || match is_error {
-                    true => write_pieces(io::stderr().lock(), &text, &progress),
-                    false => write_pieces(io::stdout().lock(), &text, &progress),
-                };
-                all(offload.run(Pool::Audit, write).await)
-            }
-            Sink::Discard => (lines.len(), Ok(())),
+            Sink::File(file, offload) => all(match file.linked_stream().await {
+                Some(stream) => write_to_stream(stream, offload, lines, progress).await,
+                None => file.write(lines, now).await,
+            }),
+            Sink::Standard(stream, offload) => all(write_to_stream(*stream, offload, lines, progress).await),
             Sink::Socket(socket, None) => socket.write(lines, progress).await,
             Sink::Socket(socket, Some(frame)) => {
                 let framed: Vec<Bytes> = lines.iter().map(|line| frame.format_message(line, now)).collect();
@@ -112,6 +110,23 @@ impl Sink {
             }
         }
     }
+}
+
+async fn write_to_stream(
+    stream: StandardStream,
+    offload: &Offload,
+    lines: &[Bytes],
+    progress: &Arc<Notify>,
+) -> io::Result<()> {
+    if stream == StandardStream::Null {
+        return Ok(());
+    }
+    let (text, progress) = (concat_lines(lines), Arc::clone(progress));
+    let write = move || match stream {
+        StandardStream::Error => write_pieces(io::stderr().lock(), &text, &progress),
+        _ => write_pieces(io::stdout().lock(), &text, &progress),
+    };
+    offload.run(Pool::Audit, write).await
 }
 
 fn write_pieces(mut out: impl Write, text: &[u8], progress: &Notify) -> io::Result<()> {

@@ -258,7 +258,7 @@ impl Writer {
                 }
             }
         };
-        if let Sink::File(file) = &self.sink {
+        if let Sink::File(file, _) = &self.sink {
             self.shared.lock().free = file.free_bytes();
         }
         match result {
