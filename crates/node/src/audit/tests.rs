@@ -562,6 +562,16 @@ async fn rotated_and_deleted_files_are_followed() {
     disk.remove(&path).await.unwrap();
     one().await;
     assert_eq!(lines(&path).await, 2);
+    // The rotation leaves something that the server cannot open.
+    disk.rename(&path, &rotated).await.unwrap();
+    disk.create_dir_all(&path).await.unwrap();
+    broker.reopen();
+    one().await;
+    assert_eq!(lines(&rotated).await, 4);
+    disk.remove(&path).await.unwrap();
+    broker.reopen();
+    one().await;
+    assert_eq!(lines(&path).await, 2);
 }
 
 /// Any JSON, with a mark in each string.

@@ -19,6 +19,10 @@ pub(super) struct LogFile {
     disk: Disk,
     target: FileTarget,
     file: Option<File>,
+    /// Whether to open the path again before the next write.
+    is_reopen_due: bool,
+    /// Whether that has failed, so that `file` is the log from before a rotation.
+    is_outdated: bool,
     /// The stream that the path is a link to.
     stream: Option<StandardStream>,
     /// Position to cut the file to before the next write, because an incomplete entry begins there.
@@ -45,6 +49,8 @@ impl LogFile {
             disk,
             target: target.clone(),
             file: None,
+            is_reopen_due: false,
+            is_outdated: false,
             stream: None,
             cut_to: None,
             len: 0,
@@ -59,12 +65,12 @@ impl LogFile {
 
     /// Reopens the file at the next write, after a rotation.
     pub(super) fn reopen(&mut self) {
-        (self.file, self.stream) = (None, None);
+        (self.is_reopen_due, self.stream) = (true, None);
     }
 
     /// Returns the stream that gets the entries, if an operator has replaced the file by a link to one.
     pub(super) async fn linked_stream(&mut self) -> Option<StandardStream> {
-        if self.file.is_none() && self.stream.is_none() && !self.target.careful {
+        if (self.file.is_none() || self.is_reopen_due) && self.stream.is_none() && !self.target.careful {
             self.stream = self.disk.stream_at(&self.target.path).await;
             if self.stream == Some(StandardStream::Null) {
                 tracing::warn!(
@@ -85,11 +91,23 @@ impl LogFile {
         self.target.path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."))
     }
 
-    /// Opens the file if necessary.
+    /// Opens the file if necessary. An open file stays in use until its successor works.
     async fn open(&mut self) -> io::Result<File> {
-        if let Some(file) = &self.file {
-            return Ok(file.clone());
+        let is_due = std::mem::take(&mut self.is_reopen_due);
+        match self.file.clone() {
+            Some(file) if !is_due => Ok(file),
+            Some(file) => self.open_path().await.or_else(|error| {
+                if !std::mem::replace(&mut self.is_outdated, true) {
+                    let path = self.target.path.display();
+                    tracing::error!(%error, "could not reopen the audit log {path}: writing to the old file, will retry");
+                }
+                Ok(file)
+            }),
+            None => self.open_path().await,
         }
+    }
+
+    async fn open_path(&mut self) -> io::Result<File> {
         // Do not change an existing file before it is known to be an audit log.
         let look = LogFileOptions { mode: None, follow_link: !self.target.careful };
         let advise = |error| with_remedy(error, &self.target.path);
@@ -119,7 +137,7 @@ impl LogFile {
             self.check_tail(&file, is_log(&head)).await?;
             self.is_tail_checked = true;
         }
-        self.file = Some(file.clone());
+        (self.file, self.is_outdated) = (Some(file.clone()), false);
         Ok(file)
     }
 
@@ -176,6 +194,7 @@ impl LogFile {
 
     /// Checks that the file can be opened and that its disk has free space.
     pub(super) async fn check_writable(&mut self, now: UnixTime) -> io::Result<()> {
+        self.is_reopen_due |= self.is_outdated;
         self.open().await?;
         self.rotate_if_due(0, now).await;
         self.open().await?;
@@ -234,7 +253,7 @@ impl LogFile {
         let is_long = rotation.bytes.is_some_and(|most| self.len > 0 && self.len.saturating_add(more) > most);
         let is_old = rotation.age.zip(self.first_entry_time).is_some_and(|(most, begun)| now.since(begun) >= most);
         // Remove an incomplete entry first.
-        if !is_long && !is_old || self.cut_to.is_some() {
+        if !is_long && !is_old || self.cut_to.is_some() || self.is_outdated {
             return;
         }
         let mut archive = self.target.path.clone().into_os_string();
