@@ -95,6 +95,10 @@ fn no_datagrams_error(to: &str) -> io::Error {
 pub trait DatagramSource: Send + Sync + 'static {
     /// Sends one datagram, complete or not at all.
     fn send(&self, bytes: Bytes) -> BoxFuture<'_, io::Result<()>>;
+    /// Returns the error that the receiver's host has sent back for an earlier datagram.
+    fn take_error(&self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// A socket that sends datagrams to one address.
@@ -108,6 +112,11 @@ impl DatagramSocket {
     /// Sends one datagram, complete or not at all. The call may block forever (a full Unix socket), so set a deadline.
     pub async fn send(&self, bytes: Bytes) -> io::Result<()> {
         self.0.send(bytes).await
+    }
+
+    /// See [`DatagramSource::take_error`].
+    pub fn take_error(&self) -> io::Result<()> {
+        self.0.take_error()
     }
 }
 

@@ -169,7 +169,7 @@ impl Broker {
                     device.defer(
                         entry::request_line(event, &common, &device.redactor),
                         logged.details.owner(event.request),
-                        Some(&vote),
+                        has_vote(&devices, device).then_some(&vote),
                     );
                     logged.common_fields.push((device.number, common));
                 }
@@ -243,7 +243,7 @@ impl Broker {
                         entry::response_line(event, &logged.details, outcome, facts, &common, &device.redactor)
                     }
                 };
-                device.enqueue(line, logged.details.owner(event.request), Some(&vote));
+                device.enqueue(line, logged.details.owner(event.request), has_vote(&devices, device).then_some(&vote));
             }
         })
         .await;
@@ -264,7 +264,7 @@ impl Broker {
         let Err(reasons) = accepted.unwrap_or_else(|_| Err(RefusalReasons::new())) else { return Ok(()) };
         let mut error = audit_error(devices, &reasons);
         // If a device works, only this entry was refused.
-        if !devices.iter().any(|device| device.is_healthy()) {
+        if !devices.iter().any(|device| is_relied_on(devices, device)) {
             error.reasons += REMEDY;
         }
         Err(error)
@@ -309,7 +309,7 @@ impl Broker {
             device.enqueue(
                 entry::notice_line(self.runtime.clock.now(), kind, path, Some(said)),
                 Owner::Root,
-                Some(&vote),
+                has_vote(&devices, device).then_some(&vote),
             );
         }
         drop(vote);
@@ -321,7 +321,9 @@ impl Broker {
     pub fn can_audit(&self) -> bool {
         let devices = self.devices();
         let able = devices.is_empty()
-            || devices.iter().any(|device| device.options.choice.covers_all_entries() && device.is_healthy());
+            || devices
+                .iter()
+                .any(|device| device.options.choice.covers_all_entries() && is_relied_on(&devices, device));
         if !able {
             devices.iter().for_each(|device| device.retry_soon());
         }
@@ -390,8 +392,19 @@ impl Broker {
     /// Returns whether each unfiltered device has missed two deadlines in a row. Requests have then failed for seconds, although
     /// the end of the first write has counted as a recovery.
     pub fn are_devices_late(&self) -> bool {
-        self.devices().iter().all(|device| !device.options.choice.covers_all_entries() || device.is_late_again())
+        let devices = self.devices();
+        let is_needed = |device: &Device| device.options.choice.covers_all_entries() && has_vote(&devices, device);
+        devices.iter().all(|device| !is_needed(device) || device.is_late_again())
     }
+}
+
+/// Returns whether a write of `device` lets a request go on. UDP counts only on a node that has nothing better.
+fn has_vote(devices: &[Arc<Device>], device: &Device) -> bool {
+    device.options.notices_loss() || !devices.iter().any(|other| other.options.is_sufficient())
+}
+
+fn is_relied_on(devices: &[Arc<Device>], device: &Device) -> bool {
+    has_vote(devices, device) && device.is_healthy()
 }
 
 /// Returns the devices for an entry: those that want it and have room in their queue. Includes the fallback device if
@@ -403,7 +416,7 @@ fn select_devices<'a>(
 ) -> impl Iterator<Item = &'a Arc<Device>> {
     let uses = || related.iter().flat_map(|path| path.operations.iter().map(move |operation| (path, *operation)));
     let is_left = |matches: &dyn Fn(&EntryFilter) -> bool| {
-        !devices.iter().any(|other| matches(&other.options.choice) && other.is_healthy())
+        !devices.iter().any(|other| matches(&other.options.choice) && is_relied_on(devices, other))
     };
     let wanting = devices.iter().filter(move |device| match &device.options.choice {
         EntryFilter::Rest => {
@@ -436,6 +449,7 @@ fn audit_error<D: std::borrow::Borrow<Device>>(devices: &[D], reasons: &[(String
     let why = |device: &D| {
         let device: &Device = device.borrow();
         let no_trouble = match device.options.choice {
+            _ if !device.options.notices_loss() => "UDP does not confirm entries",
             EntryFilter::Those(_) => "its filter excludes the entry",
             _ => "no answer in time",
         };

@@ -205,6 +205,16 @@ impl Options {
         }
     }
 
+    /// Returns whether the device notices every receiver that is gone. UDP cannot tell a silent host from a working one.
+    pub fn notices_loss(&self) -> bool {
+        !matches!(self.target, Target::Udp(_))
+    }
+
+    /// Returns whether the device alone is enough for a complete log.
+    pub fn is_sufficient(&self) -> bool {
+        self.notices_loss() && self.choice.covers_all_entries()
+    }
+
     /// Returns whether an entry that the device has accepted survives a power cut.
     pub fn is_durable(&self) -> bool {
         matches!(&self.target, Target::File(file) if file.sync)

@@ -448,6 +448,24 @@ async fn a_refusal_names_the_socket_and_the_reason() {
 }
 
 #[tokio::test]
+async fn udp_counts_only_alone_and_while_its_port_is_open() {
+    let (folder, runtime) = (tempfile::tempdir().unwrap(), Runtime::real());
+    let collector = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None).unwrap();
+    collector.bind(&"127.0.0.1:0".parse::<std::net::SocketAddr>().unwrap().into()).unwrap();
+    let address = collector.local_addr().unwrap().as_socket().unwrap().to_string();
+    let udp = || device_spec("udp/", "socket", &[("socket_type", "udp"), ("address", &address)]);
+    let broker = Broker::new(runtime.clone(), Metrics::new(runtime.clock));
+    let one = async || log(&broker, &request(json!({})), Ok(&Response::empty())).await.map_err(|it| it.to_string());
+    let broken = device_spec("file/", "file", &[("file_path", folder.path().to_str().unwrap())]);
+    broker.set_devices(vec![udp(), broken], &BTreeMap::new());
+    assert!(one().await.unwrap_err().contains("udp/: UDP does not confirm") && !broker.can_audit());
+    broker.set_devices(vec![udp()], &BTreeMap::new());
+    one().await.unwrap();
+    drop(collector);
+    assert!(one().await.unwrap_err().contains("Connection refused") && !broker.can_audit());
+}
+
+#[tokio::test]
 async fn a_hanging_disk_allows_only_a_few_tests() {
     let world = make_fixture();
     let hung = world.disk.hung.write().await;

@@ -173,6 +173,10 @@ struct RealUdp(tokio::net::UdpSocket);
 
 #[cfg(not(madsim))]
 impl DatagramSource for RealUdp {
+    fn take_error(&self) -> io::Result<()> {
+        self.0.take_error()?.map_or(Ok(()), Err)
+    }
+
     fn send(&self, bytes: Bytes) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move { self.0.send(&bytes).await.map(drop) })
     }

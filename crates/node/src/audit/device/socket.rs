@@ -42,6 +42,8 @@ pub(super) struct Socket {
     is_interrupted: bool,
     /// Whether the receiver has closed the last connection. It may close each one without reading.
     was_closed: bool,
+    /// Whether the connection is a UDP socket that has sent nothing yet. Only a datagram can provoke a refusal.
+    is_untried: bool,
     /// Time for which a doubtful connection must stay open before it gets lines.
     probation: Duration,
 }
@@ -51,7 +53,15 @@ const PROBATION: Duration = Duration::from_millis(250);
 impl Socket {
     pub(super) fn new(runtime: Runtime, address: Address, write_timeout: Duration) -> Socket {
         let probation = PROBATION.min(write_timeout / 4);
-        Socket { runtime, address, connection: None, is_interrupted: false, was_closed: false, probation }
+        Socket {
+            runtime,
+            address,
+            connection: None,
+            is_interrupted: false,
+            was_closed: false,
+            is_untried: false,
+            probation,
+        }
     }
 
     /// Returns whether the last write failed although the receiver had accepted the connection.
@@ -86,6 +96,7 @@ impl Socket {
                 return Err(add_address(&self.address(), &error));
             }
             (self.connection, self.was_closed) = (Some(connection), false);
+            self.is_untried = matches!(self.address, Address::Udp(_));
         }
         Ok(())
     }
@@ -143,6 +154,10 @@ impl Socket {
             Connection::Datagrams(datagrams) => {
                 for line in lines {
                     datagrams.send(line.clone()).await?;
+                    if std::mem::take(&mut self.is_untried) {
+                        tokio::time::sleep(self.probation).await;
+                    }
+                    datagrams.take_error()?;
                     *sent += 1;
                 }
             }
