@@ -250,7 +250,7 @@ pub(super) fn audit_settings(config: &Config) -> AuditSettings {
 /// # Errors
 /// The error names the stanza with file and line.
 pub(super) fn check_audit(config: &Config) -> Result<Vec<String>, ConfigError> {
-    let (mut fallback, mut warnings) = (None, Vec::new());
+    let (mut fallback, mut warnings, mut files) = (None, Vec::new(), Vec::new());
     for (stanza, device) in config.audit.iter().zip(audit_settings(config).devices) {
         let options = audit::Options::parse(&device.kind, &device.options, audit::DefinitionSource::Config);
         let options = options.map_err(|error| stanza.options.stanza_error(&error))?;
@@ -258,6 +258,12 @@ pub(super) fn check_audit(config: &Config) -> Result<Vec<String>, ConfigError> {
             && let Some(other) = fallback.replace(&stanza.path)
         {
             return Err(stanza.options.stanza_error(&format!("{other:?} is already the fallback device")));
+        }
+        if let Some(file) = options.file() {
+            if files.iter().any(|(other, has_chain): &(PathBuf, bool)| other == file && (*has_chain || options.chain)) {
+                return Err(stanza.options.stanza_error(audit::options::SHARED_CHAIN));
+            }
+            files.push((file.to_path_buf(), options.chain));
         }
         warnings
             .extend(options.unknown.iter().map(|name| stanza.options.option_error(name, "has no effect").to_string()));

@@ -243,6 +243,7 @@ pub(super) fn serve_cluster_port(
         }),
     );
     pipeline::serve_counted_reads(core);
+    core.serve_audit_checks();
     core.node.serve_cluster_port();
     core.replication.serve_cluster_port();
 }

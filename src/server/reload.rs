@@ -14,7 +14,10 @@ pub(super) async fn reload(node: &Node, log: &LogHandle, config: Result<Config, 
     match config {
         Ok(config) => {
             log.set_level(config.log.level);
-            node.apply_audit(&config).await;
+            if let Err(error) = node.apply_audit(&config).await {
+                tracing::error!(error, "could not reload the audit devices: the old devices stay");
+                failures.push("the audit devices");
+            }
             node.apply_initialize(&config);
             if let Err(error) = node.apply_headers(&config) {
                 tracing::error!(%error, "could not reload custom_response_headers: the old headers stay");
@@ -35,6 +38,7 @@ pub(super) async fn reload(node: &Node, log: &LogHandle, config: Result<Config, 
         node.core.metrics.report_dependency_failure(Part::TlsFiles, "reload", &error);
         failures.push("the TLS files");
     }
+    tracing::info!(failures = failures.len(), "reload finished");
     node.journal.record_reload(failures.is_empty());
     node.core().metrics.set(Metric::ReloadFailed, f64::from(u8::from(!failures.is_empty())));
     // `systemctl reload` only sends a signal, so it succeeds in any case.
@@ -69,12 +73,12 @@ impl Node {
     }
 
     /// Sets the audit devices of a configuration that was read again.
-    async fn apply_audit(&self, config: &Config) {
+    async fn apply_audit(&self, config: &Config) -> Result<(), String> {
         if self.runtime.is_rehearsal() {
-            return;
+            return Ok(());
         }
         let stand_in = audit_override::load_device(config, &self.runtime).await;
-        self.core.reload_audit(AuditSettings { stand_in, ..build::audit_settings(config) });
+        self.core.reload_audit(AuditSettings { stand_in, ..build::audit_settings(config) }).await
     }
 
     /// Sets the `initialize` stanzas of a configuration that was read again. They have no effect on a finished cluster.

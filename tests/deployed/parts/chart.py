@@ -90,8 +90,8 @@ def commands_in_pod(node: Machine) -> None:
         {enter} vault operator incident -output=incident.jsonl.gz
         {enter} vault operator raft snapshot save /tmp/backup.snap
         {enter} vault audit enable file file_path=/vault/audit/vault_audit.log""")
-    expect("emptyDir", node.run("vault audit enable -path=temporary file file_path=/tmp/audit.log 2>&1"))
-    node.run("vault audit disable file; vault audit disable temporary")
+    expect("emptyDir", node.refusal("vault audit enable -path=temporary file file_path=/tmp/audit.log"))
+    node.run("vault audit disable file")
     report("in a pod with another user, the client logs in and writes its files")
 
 

@@ -49,7 +49,7 @@ def paths(node: Machine) -> None:
         expect("ProtectHome=", node.refusal(f"{command}/home/backup/new"))
     expect("PrivateTmp=", node.run(f"{SCHEDULE} path_prefix=/var/tmp/backups 2>&1"))
     node.wait_for("holdfast operator raft snapshot auto status | grep 'is temporary'")
-    expect("PrivateTmp=", node.run("vault audit enable -path=temporary file file_path=/tmp/audit.log 2>&1"))
+    expect("PrivateTmp=", node.refusal("vault audit enable -path=temporary file file_path=/tmp/audit.log"))
     for command in (f"{SCHEDULE} path_prefix=/opt/vault/snapshots", "vault audit enable file file_path=/var/log/vault_audit.log"):
         assert "temporary" not in node.run(f"{command} 2>&1")
     report("closed paths get their advice, and temporary ones a warning")

@@ -171,14 +171,53 @@ async fn the_last_working_device_is_not_disabled_before_a_broken_one() {
     node.write("sys/audit/file", json!({ "type": "file", "options": { "file_path": folder.path().join("log") } }))
         .await;
     collector.abort();
+    assert!(collector.await.is_err());
+    // No entry has failed yet.
     let call = async |operation, path: &str| node.call(operation, path, &node.root, json!({})).await;
-    let noticed = async {
-        while call(Operation::Read, "sys/audit").await.unwrap().data.unwrap()["socket/"]["degraded"].is_null() {}
-    };
-    tokio::time::timeout(Duration::from_secs(30), noticed).await.expect("the device fails");
     assert!(call(Operation::Delete, "sys/audit/file").await.unwrap_err().to_string().contains("would fail"));
     for path in ["sys/audit/socket", "sys/audit/file"] {
         call(Operation::Delete, path).await.expect("it is disabled");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_change_leaves_a_log_that_cannot_be_trusted() {
+    let (node, folder) = (LocalNode::start().await, tempfile::tempdir().expect("a folder"));
+    let collector = std::net::UdpSocket::bind("127.0.0.1:0").expect("a port");
+    std::os::unix::fs::symlink(".", folder.path().join("here")).expect("a link");
+    std::fs::write(folder.path().join("notes"), "no log\n").expect("a file");
+    let file = |name: &str, chain: bool| {
+        let options = json!({ "file_path": folder.path().join(name), "chain": chain, "skip_test": true });
+        json!({ "type": "file", "options": options })
+    };
+    let socket = |kind: &str, address: Value, skips: bool| json!({ "type": "socket", "options": { "socket_type": kind, "address": address, "skip_test": skips } });
+    let udp = socket("udp", json!(collector.local_addr().expect("an address")), false);
+    let down = |skips| socket("unix", json!(folder.path().join("none")), skips);
+    // Each row has the device, its definition or `null` to disable it, and a part of the refusal.
+    for (name, body, refusal) in [
+        ("udp", udp.clone(), Some("UDP")),
+        ("down", down(true), Some("failed test")),
+        ("chained", file("a", true), None),
+        ("second", file("a", true), Some("hash chain")),
+        ("second", file("here/a", false), Some("hash chain")),
+        ("second", file("notes", false), Some("not an audit log")),
+        ("down", down(false), Some("failed test")),
+        ("down", down(true), None),
+        ("udp", udp, None),
+        ("chained", Value::Null, Some("would fail")),
+        ("down", Value::Null, None),
+        ("chained", Value::Null, Some("UDP")),
+        ("plain", file("b", false), None),
+        ("second", file("b", true), Some("hash chain")),
+        ("second", file("b", false), None),
+        ("chained", Value::Null, None),
+    ] {
+        let (operation, body) = if body.is_null() { (Operation::Delete, json!({})) } else { (Operation::Update, body) };
+        match (node.call(operation, &format!("sys/audit/{name}"), &node.root, body).await, refusal) {
+            (Ok(answer), None) => assert!(answer.warnings.is_empty(), "{name}: {:?}", answer.warnings),
+            (Err(error), Some(part)) if error.to_string().contains(part) => {}
+            (other, _) => panic!("{operation:?} {name}: {:?} instead of {refusal:?}", other.map(drop)),
+        }
     }
 }
 

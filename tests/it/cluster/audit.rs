@@ -3,8 +3,105 @@
 use std::io::Read;
 use std::process::{Command, Stdio};
 
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
 use crate::support::ports::Ports;
-use crate::support::{call, poll_until, tested_program};
+use crate::support::{Cluster, ExtraConfig, Node, assert_contains_all, call, poll_until, tested_program};
+
+fn enable(cluster: &Cluster, name: &str, kind: &str, options: Value) -> String {
+    let body = json!({ "type": kind, "options": options });
+    cluster.active().http("POST", &format!("sys/audit/{name}"), &cluster.root, &body).status_and_body()
+}
+
+#[test]
+fn a_device_must_work_on_each_node_that_answers() {
+    let mut cluster = Cluster::start_ready_quick(3);
+    let (active, standby) = (cluster.active_index(), cluster.standby_index());
+    // This path leads each node to its own file, as on separate machines.
+    let own = json!({ "file_path": "/proc/self/cwd/logs/audit.log" });
+    let obstacle = cluster.nodes[standby].folder.join("logs/audit.log");
+    std::fs::create_dir_all(&obstacle).expect("a folder");
+    let name = cluster.nodes[standby].name.clone();
+    assert_contains_all(&enable(&cluster, "own", "file", own.clone()), &["400", &name, "Is a directory"]);
+
+    // A node that is down blocks nothing, and the device does not keep it from being unsealed.
+    cluster.nodes[standby].kill();
+    assert_contains_all(&enable(&cluster, "own", "file", own.clone()), &["200", &name, "not tested"]);
+    cluster.nodes[standby].start();
+    cluster.unseal(&cluster.nodes[standby]);
+    assert_contains_all(&enable(&cluster, "other", "file", json!({ "file_path": "discard" })), &["204"]);
+    let disable = |name: &str| {
+        cluster.nodes[active]
+            .http("DELETE", &format!("sys/audit/{name}"), &cluster.root, &Value::Null)
+            .status_and_body()
+    };
+    poll_until("the standby uses the second device", 30, || {
+        cluster.nodes[standby].get("sys/host-info", &cluster.root).status.eq(&200).then_some(())
+    });
+    assert_contains_all(&disable("other"), &["400", &name, "would fail"]);
+    assert_contains_all(&disable("own"), &["204"]);
+}
+
+#[test]
+fn a_temporary_file_needs_consent_to_its_loss() {
+    let (cluster, memory) = (Cluster::start_ready(1), tempfile::tempdir_in("/dev/shm").expect("a folder"));
+    let (disk, file) = (holdfast_base::runtime::Runtime::real().disk, memory.path().join("audit.log"));
+    let (data, tasks) = (cluster.nodes[0].data_dir(), tokio::runtime::Runtime::new().expect("a runtime"));
+    // On a machine whose tests run in memory, the whole server is an experiment.
+    let warning = tasks.block_on(holdfast_base::runtime::path_advice::temporary_path_warning(&disk, &file, &data));
+    let [synced, unsynced] =
+        ["data", "none"].map(|sync| enable(&cluster, sync, "file", json!({ "file_path": file, "sync": sync })));
+    assert_contains_all(&synced, if warning.is_some() { &["400", "is temporary", "sync=none"] } else { &["204"] });
+    assert_contains_all(&unsynced, if warning.is_some() { &["200", "is temporary"] } else { &["204"] });
+}
+
+/// Reloads a node with these stanzas, and returns the error about its audit devices.
+fn reload(node: &Node, base: &str, stanzas: &str) -> Option<String> {
+    let known = node.log().len();
+    std::fs::write(node.config_path(), format!("{base}{stanzas}")).expect("a file");
+    node.signal(Signal::HUP);
+    let log = poll_until("the reload ends", 30, || {
+        Some(node.log()[known..].to_string()).filter(|log| log.contains("reload finished"))
+    });
+    log.lines().find(|line| line.contains("could not reload")).map(String::from)
+}
+
+#[test]
+fn a_reload_neither_breaks_nor_ends_auditing() {
+    let cluster = Cluster::start_ready_with(1, &ExtraConfig::default());
+    let (node, folder) = (&cluster.nodes[0], cluster.folder.path());
+    let base = std::fs::read_to_string(node.config_path()).expect("a file");
+    let [a, b] = ["a", "b"].map(|name| stanza(name, &folder.join(name)));
+    let chained = |text: &str| text.replace("file_path", "chain = true\n file_path");
+    let udp = "audit \"socket\" \"udp\" { options { socket_type = \"udp\"\n address = \"ADDRESS\" } }\n";
+    let collector = std::net::UdpSocket::bind("127.0.0.1:0").expect("a port");
+    let udp = udp.replace("ADDRESS", &collector.local_addr().expect("an address").to_string());
+    // Each row has the stanzas, a part of the error, and the file that gets the entries afterwards.
+    let rows = [
+        (a.clone(), None, "a"),
+        (stanza("a", folder), Some("Is a directory"), "a"),
+        (stanza("other", folder), Some("Is a directory"), "a"),
+        (String::new(), Some("no audit device would be left"), "a"),
+        (a.replace("file_path", "filter = \"mount_type == ssh\"\n file_path"), Some("would fail"), "a"),
+        (udp, Some("UDP"), "a"),
+        (chained(&a) + &chained(&stanza("b", &folder.join("a"))), Some("hash chain"), "a"),
+        (b, None, "b"),
+    ];
+    for (row, (stanzas, part, file)) in rows.into_iter().enumerate() {
+        // A failed reload reopens the files too.
+        let _ = std::fs::rename(folder.join(file), folder.join("rotated"));
+        let error = reload(node, &base, &stanzas);
+        assert_eq!(error.is_some(), part.is_some(), "{stanzas}: {error:?}");
+        assert_contains_all(&error.unwrap_or_default(), part.as_slice());
+        assert!(cluster.put(0, &format!("row-{row}"), "audited"), "{stanzas}");
+        assert_contains_all(&std::fs::read_to_string(folder.join(file)).expect("a log"), &[&format!("row-{row}")]);
+    }
+    // A stanza may go when the API has another device.
+    assert_contains_all(&enable(&cluster, "api", "file", json!({ "file_path": "discard" })), &["204"]);
+    assert_eq!(reload(node, &base, ""), None);
+    assert_contains_all(&node.log(), &["the reload stops an audit device"]);
+}
 
 /// The standard output of the server is a pipe, as in a container.
 #[test]

@@ -36,6 +36,13 @@ impl AuditSettings {
     fn local_devices(&self) -> Vec<Definition> {
         self.devices.iter().cloned().chain(self.stand_in.as_ref().map(EmergencyDevice::definition)).collect()
     }
+
+    /// Returns the devices of a node with these settings, in a cluster that has enabled `of_cluster`.
+    fn all_devices(&self, of_cluster: &[Definition]) -> Vec<Definition> {
+        let local = self.local_devices();
+        let is_replaced = |path: &str| self.stand_in.is_some() || local.iter().any(|device| device.path == path);
+        local.iter().chain(of_cluster.iter().filter(|device| !is_replaced(&device.path))).cloned().collect()
+    }
 }
 
 /// Name of the setting with the devices that the API enabled.
@@ -132,6 +139,8 @@ pub struct AuditDevices {
 
 struct LocalAuditState {
     settings: AuditSettings,
+    /// The devices of the cluster, as last read. A sealed node keeps them.
+    of_cluster: Vec<Definition>,
     /// Whether the use of the emergency device was written to its log.
     is_emergency_logged: bool,
     /// The cluster's settings that the running devices were started with. The inner `None` means that they could not be
@@ -157,6 +166,7 @@ impl AuditDevices {
             ]),
             local: Mutex::new(LocalAuditState {
                 settings,
+                of_cluster: Vec::new(),
                 is_emergency_logged: false,
                 applied: None,
                 salt,
@@ -186,12 +196,28 @@ impl AuditDevices {
         self.lock_state().settings.confines.clone()
     }
 
+    pub(super) fn settings(&self) -> AuditSettings {
+        self.lock_state().settings.clone()
+    }
+
+    /// Returns the devices that this node would have with other settings.
+    pub(super) fn devices_with(&self, settings: &AuditSettings) -> Vec<Definition> {
+        settings.all_devices(&self.lock_state().of_cluster)
+    }
+
+    pub(super) fn replace_settings(&self, settings: AuditSettings) {
+        let mut own = self.lock_state();
+        own.is_emergency_logged = own.is_emergency_logged && own.settings.stand_in == settings.stand_in;
+        own.settings = settings;
+        own.applied = None;
+    }
+
     fn lock_state(&self) -> MutexGuard<'_, LocalAuditState> {
         self.local.lock()
     }
 
     /// Starts and stops devices according to the configuration and the cluster's settings. A sealed node has no
-    /// `table`, and uses the configuration alone.
+    /// `table`.
     fn sync_devices(&self, runtime: &Runtime, table: Option<&Arc<AuditTable>>, salt: Option<&Salt>) {
         let mut own = self.lock_state();
         let is_applied = match (&own.applied, table) {
@@ -203,12 +229,11 @@ impl AuditDevices {
         if is_applied {
             return;
         }
-        let of_node = own.settings.local_devices();
-        let is_replaced =
-            |path: &str| own.settings.stand_in.is_some() || of_node.iter().any(|device| device.path == path);
-        let enabled = table.iter().flat_map(|table| &table.devices).filter(|device| !is_replaced(&device.path));
+        if let Some(table) = table {
+            own.of_cluster.clone_from(&table.devices);
+        }
         let mut wanted = Vec::new();
-        for definition in of_node.iter().chain(enabled) {
+        for definition in &own.settings.all_devices(&own.of_cluster) {
             // The limits for devices of the API were checked on the node that enabled the device. Since then, any
             // tool may have emptied or moved its file.
             match Options::parse(&definition.kind, &definition.options, DefinitionSource::Config) {
@@ -234,7 +259,7 @@ impl AuditDevices {
 
 /// Returns the salt of a device. It is made from the cluster's salt, so that all nodes have the same hashes and
 /// definitions hold no secret.
-pub(crate) fn device_salt(salt: &Salt, device: &Definition) -> [u8; 32] {
+fn device_salt(salt: &Salt, device: &Definition) -> [u8; 32] {
     salt.hash(&format!("audit device\n{}\n{}", hex::encode(device.salt_id), device.path))
 }
 
@@ -254,12 +279,13 @@ impl Core {
         Ok(Some(table))
     }
 
-    /// Applies the settings of a configuration that was reloaded.
-    pub fn reload_audit(&self, settings: AuditSettings) {
-        let mut own = self.auditing.lock_state();
-        own.is_emergency_logged = own.is_emergency_logged && own.settings.stand_in == settings.stand_in;
-        own.settings = settings;
-        own.applied = None;
+    /// Does the same without a request, on a sealed or an unsealed node.
+    pub(super) async fn refresh_audit_devices(&self) {
+        let unsealed = match self.node.cached_secrets() {
+            Some(_) => self.node.require_unsealed().await.ok(),
+            None => None,
+        };
+        let _ = self.sync_audit_devices(unsealed.as_ref()).await;
     }
 
     /// Reopens all audit files, after a log rotation.
@@ -275,11 +301,7 @@ impl Core {
     /// Returns whether this node can write audit entries, which an active node must. Failures shorter than
     /// [`ABLE_PAUSE`] do not count.
     pub(crate) async fn can_audit(&self) -> bool {
-        let unsealed = match self.node.cached_secrets() {
-            Some(_) => self.node.require_unsealed().await.ok(),
-            None => None,
-        };
-        let _ = self.sync_audit_devices(unsealed.as_ref()).await;
+        self.refresh_audit_devices().await;
         let (now, able) = (self.runtime.clock.boot(), self.auditing.broker.can_audit());
         let is_proven = !able && self.auditing.broker.are_devices_late();
         let mut own = self.auditing.lock_state();

@@ -5,6 +5,7 @@
 //! [`crate`] has the table of these layers.
 
 pub(crate) mod audit;
+pub(crate) mod audit_changes;
 pub mod audit_devices;
 pub(crate) mod authorize;
 pub mod batch_key;

@@ -69,6 +69,14 @@ pub struct DeviceHealth {
     pub chain_key: Option<String>,
 }
 
+/// A device that this node uses.
+pub struct RunningDevice {
+    pub definition: Definition,
+    pub options: Options,
+    /// Whether requests can rely on it, judged by its last write.
+    pub works: bool,
+}
+
 /// Definition of a device to run, with its checked options and its salt.
 pub struct DeviceSpec {
     pub definition: Definition,
@@ -79,6 +87,13 @@ pub struct DeviceSpec {
     /// Whether to sign checkpoints. Only with the cluster's salt, because other salts are lost and could
     /// not verify them later.
     pub signs: bool,
+}
+
+impl DeviceSpec {
+    /// Returns a device for a test, which hashes nothing. It signs no checkpoint, so the enabled device continues after it.
+    fn for_test(definition: &Definition, options: &Options) -> DeviceSpec {
+        DeviceSpec { definition: definition.clone(), options: options.clone(), salt: [0; 32], signs: false }
+    }
 }
 
 impl Broker {
@@ -127,13 +142,12 @@ impl Broker {
     ///
     /// # Errors
     /// If the device did not accept the entry, with the reason.
-    pub async fn test_device(&self, wanted: DeviceSpec) -> Result<(), AuditError> {
-        let deadline = wanted.options.write_timeout * 2;
+    pub async fn test_device(&self, definition: &Definition, options: &Options) -> Result<(), AuditError> {
+        let deadline = options.write_timeout * 2;
         let trial = self
             .acquire_test_permit()
             .ok_or_else(|| AuditError { reasons: OTHERS_HANG.into(), is_share_full: false })?;
-        // Without a checkpoint: the test writes a single entry, and the enabled device continues after it.
-        let device = self.start_device(DeviceSpec { signs: false, ..wanted }, Some(trial));
+        let device = self.start_device(DeviceSpec::for_test(definition, options), Some(trial));
         let (vote, accepted) = WriteAck::new();
         let notice = entry::notice_line(self.runtime.clock.now(), "request", "sys/audit/test", None);
         device.enqueue(notice, Owner::Root, Some(&vote));
@@ -143,6 +157,30 @@ impl Broker {
             Ok(Ok(Err(reasons))) => Err(audit_error(std::slice::from_ref(&device), &reasons)),
             _ => Err(audit_error(std::slice::from_ref(&device), &[])),
         }
+    }
+
+    /// Checks that a device could write now, whether it runs or not. It adds no entry, which could break the hash chain of a
+    /// running device.
+    ///
+    /// # Errors
+    /// The reason why the device accepts no entries.
+    pub async fn check_device(&self, definition: &Definition, options: &Options) -> Result<(), String> {
+        let running = self.devices().iter().find(|device| device.definition == *definition).cloned();
+        if let Some(device) = running {
+            return device.check().await;
+        }
+        let trial = self.acquire_test_permit().ok_or(OTHERS_HANG)?;
+        self.start_device(DeviceSpec::for_test(definition, options), Some(trial)).check().await
+    }
+
+    pub fn running_devices(&self) -> Vec<RunningDevice> {
+        let devices = self.devices();
+        let describe = |device: &Arc<Device>| RunningDevice {
+            definition: device.definition.clone(),
+            options: device.options.clone(),
+            works: is_relied_on(&devices, device),
+        };
+        devices.iter().map(describe).collect()
     }
 
     /// Writes the entry of a request, before the request is served or refused. A deferred entry is only queued: its

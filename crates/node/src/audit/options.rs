@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use super::filter::{EntryFilter, Exclusions};
 
+/// Error for two devices with one file, if one of them has `chain`.
+pub const SHARED_CHAIN: &str = "another device writes to this file, but a hash chain needs a file of its own";
+
 /// Checked options of a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -31,6 +34,8 @@ pub struct Options {
     pub exclusions: Exclusions,
     /// Whether each line contains a hash of itself and of the previous line.
     pub chain: bool,
+    /// Whether the collector of a new device may be down.
+    pub skips_test: bool,
     /// Given options that do not exist, such as mistyped ones.
     pub unknown: Vec<String>,
 }
@@ -254,6 +259,8 @@ impl Options {
         }
         let entry_bytes_max = parse_entry_bytes_max(&given, &target)?;
         Ok(Options {
+            // Only the test keeps a device out of other files.
+            skips_test: given.flag("skip_test", false)? && !matches!(target, Target::File(_)),
             target,
             entry_bytes_max,
             format,

@@ -152,6 +152,10 @@ pub(super) fn device_spec(path: &str, kind: &str, options: &[(&str, &str)]) -> D
     DeviceSpec { definition, options: checked, salt: [7; 32], signs: true }
 }
 
+async fn test_device(broker: &Broker, device: DeviceSpec) -> Result<(), AuditError> {
+    broker.test_device(&device.definition, &device.options).await
+}
+
 fn file_device(path: &str, more: &[(&str, &str)]) -> DeviceSpec {
     device_spec(path, "file", &[&[("file_path", "/log/audit.log")], more].concat())
 }
@@ -416,10 +420,10 @@ async fn a_full_disk_refuses_entries_and_leaves_no_partial_line() {
 #[tokio::test]
 async fn a_device_is_tested_before_it_is_enabled() {
     let world = make_fixture();
-    world.broker.test_device(file_device("file/", &[])).await.unwrap();
+    test_device(&world.broker, file_device("file/", &[])).await.unwrap();
     assert_eq!(world.lines()[0]["request"]["path"], "sys/audit/test");
     world.disk.full.store(true, Ordering::SeqCst);
-    let refused = world.broker.test_device(file_device("file/", &[])).await.unwrap_err();
+    let refused = test_device(&world.broker, file_device("file/", &[])).await.unwrap_err();
     assert!(refused.to_string().starts_with("no audit device accepts entries: file/: "), "{refused}");
     assert!(!world.broker.is_on());
 }
@@ -432,7 +436,7 @@ async fn a_refusal_names_the_socket_and_the_reason() {
     let device = || device_spec("log/", "socket", &[("socket_type", "unix"), ("address", &at)]);
     let runtime = Runtime::real();
     let broker = Broker::new(runtime.clone(), Metrics::new(runtime.clock));
-    let refused = broker.test_device(device()).await.unwrap_err().to_string();
+    let refused = test_device(&broker, device()).await.unwrap_err().to_string();
     assert!(refused.contains(&format!("log/: {at}: No such file")), "{refused}");
     let receiver = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::DGRAM, None).unwrap();
     receiver.bind(&socket2::SockAddr::unix(&path).unwrap()).unwrap();
@@ -469,7 +473,7 @@ async fn udp_counts_only_alone_and_while_its_port_is_open() {
 async fn a_hanging_disk_allows_only_a_few_tests() {
     let world = make_fixture();
     let hung = world.disk.hung.write().await;
-    let tried = || world.broker.test_device(file_device("file/", &[("write_timeout", "20ms")]));
+    let tried = || test_device(&world.broker, file_device("file/", &[("write_timeout", "20ms")]));
     for _ in 0..limits::AUDIT_TRIALS {
         let refused = tried().await.unwrap_err();
         assert!(refused.to_string().contains("no answer within"), "{refused}");
@@ -478,7 +482,7 @@ async fn a_hanging_disk_allows_only_a_few_tests() {
     assert!(refused.to_string().contains("still waiting for an answer"), "{refused}");
     drop(hung);
     wait_until(|| world.broker.acquire_test_permit().is_some()).await;
-    world.broker.test_device(file_device("file/", &[])).await.unwrap();
+    test_device(&world.broker, file_device("file/", &[])).await.unwrap();
 }
 
 #[tokio::test]

@@ -71,6 +71,8 @@ messages! {
     Replicate = 60,
     /// Asks a member what it has seen of the other sites, and may tell it of a later reign.
     Sites = 61,
+    /// Asks whether the receiver could go on writing audit entries after a change of the devices.
+    AuditChange = 70,
     /// Seals the receiver without the log, or asks for its pending seals.
     Seal = 80,
     /// The leader reports why it cannot commit, or that it can again.

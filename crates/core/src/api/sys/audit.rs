@@ -2,22 +2,17 @@
 //! entries.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
-use std::io;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, RowScope, delete, read, serve, update};
-use crate::request::audit_devices::{DEVICES, HEADERS, StoredDevices, StoredHeaders, device_salt};
+use crate::request::audit_changes::{DeviceChange, ONLY_UDP, parse_all};
+use crate::request::audit_devices::{DEVICES, HEADERS, StoredDevices, StoredHeaders};
 use holdfast_backend::logical::route::{AuditMode, Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::limits;
-use holdfast_base::runtime::path_advice::{temporary_path_warning, with_remedy};
-use holdfast_node::audit::broker::{DeviceSpec, OTHERS_HANG};
-use holdfast_node::audit::{Definition, DefinitionSource, DeviceLimits, EntryFilter, Options};
+use holdfast_node::audit::{Definition, DefinitionSource, EntryFilter, Options};
 use holdfast_node::state::settings;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -158,19 +153,8 @@ async fn enable_device(core: &Core, context: &mut EndpointContext<'_>) -> Result
         path,
     };
     let confines = core.auditing.device_limits();
-    let parse = |confines: &DeviceLimits| {
-        Options::parse(&definition.kind, &definition.options, DefinitionSource::Api(confines))
-    };
-    let options = parse(&confines).map_err(Error::invalid)?;
-    let mut response = Response::empty();
-    if let Some(file) = options.file() {
-        // Checks the file again after symbolic links in its path are resolved.
-        let (real, confines) = resolve_symlinks(core, file, confines, options.write_timeout).await?;
-        confines.check(&real).map_err(Error::invalid)?;
-        let disk = core.raft.disk().for_audit_logs();
-        let warning = temporary_path_warning(&disk, &real, core.raft.data_dir());
-        response.warnings.extend(tokio::time::timeout(options.write_timeout, warning).await.unwrap_or_default());
-    }
+    let options = Options::parse(&definition.kind, &definition.options, DefinitionSource::Api(&confines));
+    let options = options.map_err(Error::invalid)?;
     let mut devices = load_devices(context).await?;
     let own = core.auditing.local_devices();
     let is_in_the_way =
@@ -185,62 +169,36 @@ async fn enable_device(core: &Core, context: &mut EndpointContext<'_>) -> Result
         )));
     }
     // A device does not count if the configuration replaces it.
-    let others = || devices.iter().filter(|device| own.iter().all(|own| own.path != device.path)).chain(&own);
+    let others = parse_all(devices.iter().filter(|device| own.iter().all(|own| own.path != device.path)).chain(&own));
+    let has = |is_wanted: fn(&Options) -> bool| others.iter().any(|(_, other)| is_wanted(other));
     match &options.choice {
-        EntryFilter::Rest if others().any(|device| device_filter(device) == Some(EntryFilter::Rest)) => {
+        EntryFilter::Rest if has(|other| other.choice == EntryFilter::Rest) => {
             return Err(Error::invalid("fallback: there is already a fallback device"));
         }
-        EntryFilter::Those(_) if !has_unfiltered_device(others()) => {
+        EntryFilter::Those(_) if !has(is_unfiltered) => {
             let text = "filter: no device would log the other entries: first enable a device without a filter, or with \
                         fallback=true";
             return Err(Error::invalid(text));
         }
+        _ if !options.notices_loss() && !has(Options::is_sufficient) => return Err(Error::invalid(ONLY_UDP)),
         _ => {}
     }
-    let unknown = options.unknown.join(", ");
-    let salt = device_salt(&context.unsealed.secrets.salt, &definition);
-    let tried = core
-        .auditing
-        .broker
-        .test_device(DeviceSpec { definition: definition.clone(), options, salt, signs: true })
-        .await;
-    tried.map_err(|refused| Error::invalid(format!("audit backend failed test message: {refused}")))?;
+    let mut response = Response::empty();
+    // Without a working device beside it, a collector that is down would stop all requests, also the one that disables it.
+    let running = core.auditing.broker.running_devices();
+    if !options.skips_test || !running.iter().any(|device| device.works && device.options.is_sufficient()) {
+        let change = DeviceChange::Enable { device: definition.clone(), others: devices.clone() };
+        response.warnings.extend(core.check_audit_change(&change).await?);
+    }
     devices.push(definition);
     settings::put(context.txn, DEVICES, &StoredDevices(devices));
     if core.auditing.has_emergency_device() {
         response = response.warn(UNUSED);
     }
-    if !unknown.is_empty() {
-        response = response.warn(format!("options that have no effect here: {unknown}"));
+    if !options.unknown.is_empty() {
+        response = response.warn(format!("options that have no effect here: {}", options.unknown.join(", ")));
     }
     Ok(response)
-}
-
-/// Returns the file and the confines with all symbolic links resolved.
-async fn resolve_symlinks(
-    core: &Core,
-    file: &Path,
-    mut confines: DeviceLimits,
-    deadline: Duration,
-) -> Result<(PathBuf, DeviceLimits)> {
-    let wrong = |error: &dyn Display| Error::invalid(format!("file_path {}: {error}", file.display()));
-    let trial = core.auditing.broker.acquire_test_permit().ok_or_else(|| wrong(&OTHERS_HANG))?;
-    let (disk, path) = (core.runtime.disk.for_audit_logs(), file.to_path_buf());
-    // The task outlives this request if the disk hangs.
-    let looking = tokio::spawn(async move {
-        let _trial = trial;
-        let real = disk.real_path(&path).await?;
-        for directory in confines.closed.iter_mut().chain(&mut confines.allowed) {
-            if let Ok(real) = disk.real_path(directory).await {
-                *directory = real;
-            }
-        }
-        io::Result::Ok((real, confines))
-    });
-    match tokio::time::timeout(deadline, looking).await {
-        Ok(Ok(found)) => found.map_err(|error| wrong(&with_remedy(error, file))),
-        _ => Err(wrong(&format_args!("no answer within {deadline:?}"))),
-    }
 }
 
 async fn disable_device(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -248,28 +206,22 @@ async fn disable_device(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     if core.auditing.local_devices().iter().any(|device| device.path == path) {
         return Err(Error::invalid("cannot disable configuration-managed audit device"));
     }
-    let mut devices = load_devices(context).await?;
-    let before = devices.len();
-    devices.retain(|device| device.path != path);
-    let own = core.auditing.local_devices();
-    let left = || devices.iter().chain(&own);
-    if left().next().is_some() && !has_unfiltered_device(left()) {
+    let (removed, devices): (Vec<_>, Vec<_>) =
+        load_devices(context).await?.into_iter().partition(|device| device.path == path);
+    if removed.is_empty() {
+        return Ok(Response::empty());
+    }
+    let left = parse_all(devices.iter().chain(&core.auditing.local_devices()));
+    let lacks = |is_wanted: fn(&Options) -> bool| !left.is_empty() && !left.iter().any(|(_, other)| is_wanted(other));
+    if lacks(is_unfiltered) {
         let text = "no device would log the entries that the other devices filter out: disable them first";
         return Err(Error::invalid(text));
     }
-    if devices.len() < before {
-        let health = core.auditing.broker.health();
-        let works = |path: &str| health.iter().all(|health| health.path != path || health.trouble.is_none());
-        if works(&path)
-            && left().next().is_some()
-            && !has_unfiltered_device(left().filter(|device| works(&device.path)))
-        {
-            let text =
-                "the other devices do not accept entries, so all requests would fail: repair or disable them first";
-            return Err(Error::invalid(text));
-        }
-        settings::put(context.txn, DEVICES, &StoredDevices(devices));
+    if lacks(Options::is_sufficient) && parse_all(&removed).iter().any(|(_, options)| options.is_sufficient()) {
+        return Err(Error::invalid(ONLY_UDP));
     }
+    core.check_audit_change(&DeviceChange::Disable(path)).await?;
+    settings::put(context.txn, DEVICES, &StoredDevices(devices));
     Ok(Response::empty())
 }
 
@@ -283,14 +235,8 @@ async fn compute_audit_hash(core: &Core, context: &mut EndpointContext<'_>) -> R
 
 const UNUSED: &str = "not used on this node: `operator audit-override` has replaced it with another device";
 
-/// Returns which entries a device gets; `None` if its options are no longer valid.
-fn device_filter(device: &Definition) -> Option<EntryFilter> {
-    Options::parse(&device.kind, &device.options, DefinitionSource::Config).ok().map(|options| options.choice)
-}
-
-/// Returns whether some device logs every entry.
-fn has_unfiltered_device<'a>(mut devices: impl Iterator<Item = &'a Definition>) -> bool {
-    devices.any(|device| device_filter(device).is_some_and(|choice| choice.covers_all_entries()))
+fn is_unfiltered(options: &Options) -> bool {
+    options.choice.covers_all_entries()
 }
 
 /// Returns the path of the device in the request, with a slash at the end.

@@ -10,6 +10,7 @@ mod syslog;
 mod writer;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -151,6 +152,32 @@ impl Device {
         is_full
     }
 
+    /// Lets the device write its next entries and check its target. The error is the reason why it accepts no entries.
+    pub(super) async fn check(&self) -> Result<(), String> {
+        self.flush();
+        let asked = {
+            let mut queue = self.shared.lock();
+            queue.checks_asked += 1;
+            queue.checks_asked
+        };
+        self.shared.wakeup.notify_one();
+        let result = || {
+            let queue = self.shared.lock();
+            queue.failure.clone().map(Err).or((queue.checks_done >= asked).then_some(Ok(())))
+        };
+        let wait = async {
+            loop {
+                match result() {
+                    Some(result) => return result,
+                    None => tokio::time::sleep(CHECK_POLL).await,
+                }
+            }
+        };
+        tokio::time::timeout(self.options.write_timeout * 2, wait)
+            .await
+            .unwrap_or_else(|_| Err("no answer in time".into()))
+    }
+
     /// Reopens the device's file.
     pub(super) fn reopen(&self) {
         self.shared.lock().reopen = true;
@@ -200,3 +227,5 @@ impl Drop for CloseGuard {
         self.0.wakeup.notify_one();
     }
 }
+
+const CHECK_POLL: Duration = Duration::from_millis(2);

@@ -156,6 +156,9 @@ pub(super) struct Queue {
     /// Whether the failure is a timeout right after a write that had ended too late.
     pub is_late_again: bool,
     pub reopen: bool,
+    /// Number of checks that callers have asked for, and the last one that is done.
+    pub checks_asked: u64,
+    pub checks_done: u64,
     /// Whether to retry soon, because no other device accepts entries and requests are refused.
     pub needed: bool,
     /// Free bytes of the device's disk.

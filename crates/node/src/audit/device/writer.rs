@@ -63,7 +63,7 @@ impl Writer {
 
     pub(super) async fn run(mut self) {
         // Check the target now and then regularly, so that a standby finds problems before it becomes active.
-        let mut checked = None;
+        let (mut checked, mut last_check) = (None, 0);
         loop {
             loop {
                 // Lets other tasks queue their entries first, so that one write contains them all. This saves switches
@@ -72,12 +72,17 @@ impl Writer {
                 if std::mem::take(&mut self.shared.lock().reopen) {
                     self.sink.reopen();
                 }
+                let check = Some(self.shared.lock().checks_asked).filter(|asked| *asked > last_check);
                 let batch = self.take_batch();
-                if batch.is_empty() {
+                if batch.is_empty() && check.is_none() {
                     break;
                 }
                 self.write(batch).await;
                 self.shared.lock().writing = false;
+                if let Some(check) = check {
+                    self.check_writable().await;
+                    (last_check, self.shared.lock().checks_done) = (check, check);
+                }
             }
             let (in_trouble, closed) = {
                 let queue = self.shared.lock();
