@@ -86,6 +86,9 @@ impl StatusCodes {
             self.dr_secondary
         } else if facts.standby && facts.ha_unhealthy {
             self.ha_unhealthy
+        } else if facts.fails_requests {
+            // Deployed liveness probes override this status. With any other one, they would restart every node.
+            self.sealed
         } else if facts.performance_standby {
             if self.performance_standby_ok { self.active } else { self.performance_standby }
         } else if facts.standby {
@@ -252,6 +255,20 @@ mod tests {
         assert_eq!(status_code(&table[3].0, "standbyok=true"), 474);
         for bad in ["activecode=abc", "sealedcode=99", "standbyok=maybe", "activecode=100000"] {
             assert_eq!(status_code(&active_health(), bad), 400, "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_node_that_fails_requests_leaves_the_balancer_and_stays_alive() {
+        for standby in [false, true] {
+            let facts = HealthStatus { standby, fails_requests: true, ..active_health() };
+            let queries = [
+                "",
+                "standbyok=true",
+                "standbyok=true&drsecondarycode=200",
+                "standbyok=true&sealedcode=204&uninitcode=204",
+            ];
+            assert_eq!(queries.map(|query| status_code(&facts, query)), [503, 503, 503, 204]);
         }
     }
 

@@ -24,6 +24,8 @@ pub struct HealthStatus {
     pub removed: bool,
     /// Whether no recent probe of this standby has reached an active node.
     pub ha_unhealthy: bool,
+    /// Whether requests fail at the active node, because it cannot audit, or because this node is active and its probes fail.
+    pub fails_requests: bool,
     /// Whether this cluster is a DR secondary, or this node knows that it is about to become one.
     pub dr_secondary: bool,
     /// The position of a DR primary.

@@ -205,7 +205,9 @@ impl Driver {
     async fn active_node_at(&self, site: Site) -> Option<usize> {
         for node in self.live_nodes_at(site) {
             let answer = self.call(node, Method::GET, "/v1/sys/health", None).await;
-            if answer.is_some_and(|answer| answer.status == 200) {
+            // An active node that fails its requests is still the one that steps must find.
+            let is_failing = |body: &Value| body["standby"] == false && body["reason"] != "this node is stopping";
+            if answer.is_some_and(|answer| answer.status == 200 || answer.status == 503 && is_failing(&answer.body)) {
                 return Some(node);
             }
         }

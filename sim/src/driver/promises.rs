@@ -80,8 +80,11 @@ impl Driver {
         let token = self.dependencies.tokens.as_ref().map_or(&self.keys.token, |[valid, _]| valid);
         let sample = async |turn: u32| {
             tokio::time::sleep(INTERVAL * turn).await;
-            let (check, method) =
-                if writes { ("/v1/sys/health/write", Method::POST) } else { ("/v1/sys/health/ready", Method::GET) };
+            let (check, method) = if writes {
+                ("/v1/sys/health/write", Method::POST)
+            } else {
+                ("/v1/sys/health?standbyok=true", Method::GET)
+            };
             let (path, body) =
                 (format!("/v1/secret/data/promise-{node}-{turn}"), writes.then(|| json!({ "data": { "turn": turn } })));
             // A balancer opens a connection for each check. That matters only while the node lacks files.

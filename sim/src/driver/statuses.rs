@@ -37,9 +37,11 @@ impl Driver {
     /// Checks that a node does not keep reporting good health while all reads or all writes through it fail.
     pub(super) async fn expect_true_health(&self, node: usize) -> StepResult {
         let write = Some(json!({ "data": { "v": 1 } }));
-        for (path, method, body) in
-            [("/v1/sys/health/ready", Method::GET, None), ("/v1/sys/health/write", Method::POST, write)]
-        {
+        for (path, method, body) in [
+            ("/v1/sys/health?standbyok=true", Method::GET, None),
+            ("/v1/sys/health/ready", Method::GET, None),
+            ("/v1/sys/health/write", Method::POST, write),
+        ] {
             let end = tokio::time::Instant::now() + NOTICE;
             while self.cluster.live_nodes().contains(&node)
                 && self.call(node, Method::GET, path, None).await.is_some_and(|answer| answer.status == 200)

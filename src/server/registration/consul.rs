@@ -47,6 +47,7 @@ impl Status {
             (is_draining, "Vault Stopping"),
             (health.removed, "Vault Removed From Its Cluster"),
             (health.standby && health.ha_unhealthy, "Vault Reaches No Active Node"),
+            (health.fails_requests, "Vault Fails Requests"),
         ];
         let obstacle = obstacles.into_iter().find_map(|(applies, text)| applies.then_some(text));
         Status { is_active: !health.standby, is_initialized: health.initialized, obstacle }
@@ -334,8 +335,9 @@ mod tests {
         let standby = HealthStatus { initialized: true, standby: true, ..HealthStatus::default() };
         let cut_off = HealthStatus { ha_unhealthy: true, ..standby.clone() };
         let removed = HealthStatus { removed: true, ..standby.clone() };
-        let checks = [standby, cut_off, removed].map(|health| check_status(Status::new(&health, false)));
-        assert_eq!(checks, ["passing", "critical", "critical"]);
+        let failing = HealthStatus { fails_requests: true, ..standby.clone() };
+        let checks = [standby, cut_off, removed, failing].map(|health| check_status(Status::new(&health, false)));
+        assert_eq!(checks, ["passing", "critical", "critical", "critical"]);
     }
 
     #[tokio::test(start_paused = true)]

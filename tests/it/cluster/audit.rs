@@ -43,6 +43,43 @@ fn a_device_must_work_on_each_node_that_answers() {
     assert_contains_all(&disable("own"), &["204"]);
 }
 
+/// Returns each health check with a query in these files, with whether it is that of a liveness probe.
+fn published_checks() -> Vec<(String, bool)> {
+    let files = [
+        "docs/operations/health-checks.md",
+        "deploy/helm/templates/statefulset.yaml",
+        "deploy/kubernetes/statefulset.yaml",
+    ];
+    let text = files.map(|file| std::fs::read_to_string(crate::support::root().join(file)).expect("a file")).concat();
+    let words = text.split(|letter: char| letter.is_whitespace() || "\"`".contains(letter));
+    let checks = words.filter_map(|word| word.strip_prefix("/v1/")).filter(|path| path.starts_with("sys/health"));
+    // The last one is the liveness probe of Vault's chart.
+    let checks = checks.chain(["sys/health?standbyok=true&sealedcode=204&uninitcode=204"]);
+    checks.map(|path| (path.to_string(), path.contains("sealedcode"))).collect()
+}
+
+#[test]
+fn a_cluster_that_cannot_audit_fails_the_checks_of_balancers_and_stays_alive() {
+    let (cluster, checks) = (Cluster::start_ready_quick(2), published_checks());
+    assert!(checks.len() >= 8, "{checks:?}");
+    let (folder, moved) = (cluster.folder.path().join("logs"), cluster.folder.path().join("moved"));
+    assert_contains_all(&enable(&cluster, "file", "file", json!({ "file_path": folder.join("log") })), &["204"]);
+    std::fs::remove_dir_all(&folder).and_then(|()| std::fs::write(&folder, "")).expect("a file in the way");
+    poll_until("all nodes fail the checks of balancers", 30, || {
+        let is_right = |node: &Node| {
+            node.get("secret/data/app", &cluster.root).status == 503
+                && checks
+                    .iter()
+                    .all(|(path, is_liveness)| node.get(path, "").status == if *is_liveness { 204 } else { 503 })
+        };
+        cluster.nodes.iter().all(is_right).then_some(())
+    });
+    std::fs::rename(&folder, moved).expect("the way is free");
+    poll_until("they pass again", 30, || {
+        cluster.nodes.iter().all(|node| node.get("sys/health?standbyok=true", "").status == 200).then_some(())
+    });
+}
+
 #[test]
 fn a_temporary_file_needs_consent_to_its_loss() {
     let (cluster, memory) = (Cluster::start_ready(1), tempfile::tempdir_in("/dev/shm").expect("a folder"));

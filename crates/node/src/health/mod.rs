@@ -45,7 +45,7 @@ impl Node {
             });
         let (active, site) = (self.is_active(), self.raft.state().site());
         let proof = secrets.as_ref().map(|_| probe::require_proof(self));
-        let is_proven = proof == Some(Ok(()));
+        let (is_proven, is_auditless) = (proof == Some(Ok(())), self.is_leader_auditless());
         HealthStatus {
             fault: fault.clone(),
             unwritable: self.raft.write_obstacle().or_else(|| probe::write_obstacle(self)),
@@ -55,6 +55,7 @@ impl Node {
             performance_standby: false,
             removed: self.is_self_removed(),
             ha_unhealthy: !active && !is_proven,
+            fails_requests: active && !is_proven || is_auditless,
             dr_secondary: !self.hooks.serves_clients(),
             last_wal: site.head().map(|head| head.position.index),
             replication_performance_mode: if secrets.is_some() { "disabled" } else { "unknown" }.into(),
@@ -71,7 +72,7 @@ impl Node {
                 .or_else(|| self.self_init_obstacle())
                 .or_else(|| self.runtime.is_rehearsal().then(|| crate::REHEARSAL.into()))
                 .or_else(|| match proof? {
-                    Ok(()) => self.is_leader_auditless().then(|| NO_AUDIT.into()),
+                    Ok(()) => is_auditless.then(|| NO_AUDIT.into()),
                     Err(error) => Some(self.explain_missing_proof(&error)),
                 })
                 .unwrap_or_default(),
