@@ -84,7 +84,7 @@ fn no_read_at_a_standby_fails_when_the_leader_dies() {
     assert_no_request_fails(&root, &requests, |_| cluster.nodes[leader].kill());
 }
 
-/// An HAProxy in front of all nodes. It keeps its connections to them open, and repeats no request.
+/// An HAProxy in front of all nodes, with the manual's check. It keeps its connections to them open, and repeats no request.
 struct LoadBalancer {
     process: Child,
     port: u16,
@@ -95,7 +95,11 @@ impl LoadBalancer {
         let port = cluster.ports.next();
         let servers: Vec<_> =
             cluster.nodes.iter().map(|node| format!("server {} 127.0.0.1:{}", node.name, node.api)).collect();
-        let config = format!("{HAPROXY_CONFIG}bind 127.0.0.1:{port}\n{}\n", servers.join("\n"));
+        let manual = std::fs::read_to_string(crate::support::root().join("docs/operations/health-checks.md"));
+        let manual = manual.expect("the manual");
+        let line = manual.lines().find(|line| line.contains("default-server check")).expect("the check of the manual");
+        let (check, _) = line.split_once(" ssl ").expect("its TLS settings");
+        let config = format!("{HAPROXY_CONFIG}{check}\nbind 127.0.0.1:{port}\n{}\n", servers.join("\n"));
         let file = cluster.folder.path().join("haproxy.cfg");
         std::fs::write(&file, config).expect("a file");
         let mut command = Command::new(programs::find("haproxy").expect("it is installed"));
@@ -135,7 +139,6 @@ timeout client 60s
 timeout server 60s
 stats uri /v1/statistics
 option httpchk GET /v1/sys/health?standbyok=true
-default-server check inter 200ms fall 2 rise 2
 ";
 
 #[test]
