@@ -56,7 +56,7 @@ pub(super) async fn serve(
     members.iter_mut().for_each(|(config, _)| config.ui = true);
     let others = members.split_off(1);
     let (config, own) = members.pop().ok_or("no node to start")?;
-    let environment = environment();
+    let (environment, listeners) = (environment(), config.listeners.clone());
     let first = start_without_accepting(config, own, metrics, environment.clone()).await?;
     let secrets = prepare(first.core(), args.dev_root_token_id.as_deref(), args.dev_kv_version).await?;
     if let Some(path) = args.dev_token_file.as_ref().filter(|_| !args.dev_no_store_token) {
@@ -89,8 +89,16 @@ pub(super) async fn serve(
     }
     print_banner(&nodes, args.product, ca.as_deref(), &secrets);
     let args = &args;
-    run_until_stopped(&nodes[0], &log, args.product, hang_up, signals, || load_for_reload(args, &nodes[0], &runtime))
-        .await;
+    let load = || async {
+        let mut config = load_for_reload(args, &nodes[0], &runtime).await?;
+        // The flags have chosen these settings, so no file has them.
+        match config.listeners.first_mut().zip(listeners.first()) {
+            Some((listener, started)) if !args.dev_three_node => listener.tls.clone_from(&started.tls),
+            _ => config.listeners.clone_from(&listeners),
+        }
+        Ok(config)
+    };
+    run_until_stopped(&nodes[0], &log, args.product, hang_up, signals, load).await;
     for node in nodes {
         node.shutdown().await;
     }

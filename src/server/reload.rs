@@ -1,5 +1,7 @@
 //! Applies a configuration that was read again, after SIGHUP.
 
+use std::collections::BTreeSet;
+
 use super::{Node, audit_override, build};
 use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{LogHandle, Metric};
@@ -11,6 +13,8 @@ pub(super) async fn reload(node: &Node, log: &LogHandle, config: Result<Config, 
     log.reopen();
     node.reopen_audit();
     let mut failures = Vec::new();
+    // Without a configuration, the listeners read their present files again.
+    let (mut listeners, mut watched) = (Vec::new(), BTreeSet::new());
     match config {
         Ok(config) => {
             log.set_level(config.log.level);
@@ -19,6 +23,12 @@ pub(super) async fn reload(node: &Node, log: &LogHandle, config: Result<Config, 
                 failures.push("the audit devices");
             }
             node.apply_initialize(&config);
+            listeners.extend(config.listeners.iter().map(|listener| build::listener_options(listener, config.ui)));
+            watched.clone_from(&config.tls_auto_reload);
+            if let Err(error) = node.http.check_same_listeners(&listeners) {
+                tracing::error!(%error, "could not reload the listeners: the old ones stay");
+                failures.push("the listeners");
+            }
             if let Err(error) = node.apply_headers(&config) {
                 tracing::error!(%error, "could not reload custom_response_headers: the old headers stay");
                 failures.push("custom_response_headers");
@@ -33,8 +43,8 @@ pub(super) async fn reload(node: &Node, log: &LogHandle, config: Result<Config, 
             failures.push("the configuration");
         }
     }
-    if let Err(error) = node.reload_tls().await {
-        tracing::error!(%error, "could not reload the TLS certificates: the old certificates stay");
+    if let Err(error) = node.http.reload_tls(&listeners, &watched).await {
+        tracing::error!(%error, "could not reload TLS: the old certificates stay, and the old settings");
         node.core.metrics.report_dependency_failure(Part::TlsFiles, "reload", &error);
         failures.push("the TLS files");
     }
@@ -50,14 +60,6 @@ pub(super) async fn reload(node: &Node, log: &LogHandle, config: Result<Config, 
 }
 
 impl Node {
-    /// Reads certificates, keys and client CAs again, all or none.
-    ///
-    /// # Errors
-    /// The error names the listener and the file.
-    pub async fn reload_tls(&self) -> Result<(), holdfast_http::ListenError> {
-        self.http.reload_tls().await
-    }
-
     /// Sets the custom headers of a configuration that was read again.
     ///
     /// # Errors

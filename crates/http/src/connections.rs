@@ -151,6 +151,11 @@ impl Connections {
         state.all.values_mut().for_each(|open| open.stop = None);
     }
 
+    /// Ends the connections of one listener after their running requests.
+    pub fn stop_listener(&self, listener: usize) {
+        self.lock().all.values_mut().filter(|open| open.listener == listener).for_each(|open| open.stop = None);
+    }
+
     /// Closes all connections at once.
     pub fn abort_all(&self) {
         self.lock().all.values_mut().for_each(|open| open.abort = None);

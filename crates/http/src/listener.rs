@@ -1,9 +1,10 @@
 //! Accepts connections, and stops gracefully.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -123,6 +124,9 @@ pub enum ListenError {
     Bind { address: String, error: io::Error },
     #[error("listener {address}: {error}")]
     Tls { address: String, error: TlsError },
+    /// A reload cannot apply this change.
+    #[error("listener {address}: {change}, which needs a restart")]
+    NeedsRestart { address: String, change: &'static str },
     /// A custom header is invalid.
     #[error("listener {address}: custom header {name:?}: the name or the value is not valid")]
     Header { address: String, name: String },
@@ -144,6 +148,8 @@ struct RunningListener {
     address: Address,
     local: Option<SocketAddr>,
     tls: Option<Tls>,
+    /// Whether to load renewed certificates without a signal.
+    is_watched: AtomicBool,
     metrics: Metrics,
     app: App,
     proxy: Option<ProxyProtocol>,
@@ -216,35 +222,86 @@ impl Server {
         self.listeners.iter().map(|running| running.local).collect()
     }
 
-    /// Reads the certificates, keys and client CAs of all listeners again, for new connections. If any file is
-    /// unusable, no listener changes.
+    /// Returns the position of each running listener in a configuration that was read again.
+    fn find_positions(&self, configured: &[ListenerOptions]) -> Vec<Option<usize>> {
+        let find = |running: &Arc<RunningListener>| {
+            // Several listeners can have the port 0.
+            let earlier = self.listeners[..running.number].iter().filter(|other| other.address == running.address);
+            (0..configured.len()).filter(|at| configured[*at].address == running.address).nth(earlier.count())
+        };
+        self.listeners.iter().map(find).collect()
+    }
+
+    /// Checks that a configuration has the running listeners, and TLS on the same ones.
+    ///
+    /// # Errors
+    /// The error names a listener that differs.
+    pub fn check_same_listeners(&self, configured: &[ListenerOptions]) -> Result<(), ListenError> {
+        let differs =
+            |address: &Address, change| Err(ListenError::NeedsRestart { address: address.to_string(), change });
+        let positions = self.find_positions(configured);
+        for (running, position) in self.listeners.iter().zip(&positions) {
+            match position.map(|at| &configured[at]) {
+                None => return differs(&running.address, "it was removed or changed"),
+                Some(options) if options.tls.is_some() != running.tls.is_some() => {
+                    return differs(&running.address, "tls_disable has changed");
+                }
+                Some(_) => {}
+            }
+        }
+        match (0..configured.len()).find(|at| !positions.contains(&Some(*at))) {
+            Some(at) => differs(&configured[at].address, "it is new"),
+            None => Ok(()),
+        }
+    }
+
+    /// Applies the TLS settings of `configured`, and reads the certificates, keys and client CAs again. A listener that has no
+    /// TLS there keeps its settings. `watched` has the positions with `tls_auto_reload`. If any file is unusable, no listener
+    /// changes.
     ///
     /// # Errors
     /// The error names the listener and the file.
-    pub async fn reload_tls(&self) -> Result<(), ListenError> {
+    pub async fn reload_tls(
+        &self,
+        configured: &[ListenerOptions],
+        watched: &BTreeSet<usize>,
+    ) -> Result<(), ListenError> {
         let mut staged = Vec::new();
-        for running in &self.listeners {
-            if let Some(tls) = &running.tls {
-                let address = || running.address.to_string();
-                let read = tls.stage().await.map_err(|error| ListenError::Tls { address: address(), error })?;
-                staged.push((running, tls, read));
-            }
+        for (running, position) in self.listeners.iter().zip(self.find_positions(configured)) {
+            let Some(tls) = &running.tls else { continue };
+            let position = position.filter(|at| configured[*at].tls.is_some());
+            let wanted = position.and_then(|at| Some((configured[at].tls.clone()?, configured[at].http2)));
+            let (options, http2) = wanted.unwrap_or_else(|| tls.settings());
+            let read = tls.stage_with(&options, http2).await;
+            let read = read.map_err(|error| ListenError::Tls { address: running.address.to_string(), error })?;
+            staged.push((running, tls, read, position));
         }
-        for (running, tls, read) in staged {
+        for (running, tls, read, position) in staged {
+            let (before, _) = tls.settings();
             tls.activate(read);
             running.record_certificate_expiry();
+            if let Some(position) = position {
+                running.is_watched.store(watched.contains(&position), Ordering::Relaxed);
+            }
+            // An open connection would keep a client in that the new rules refuse.
+            let (after, _) = tls.settings();
+            if (listener::Tls { cert_file: after.cert_file.clone(), key_file: after.key_file.clone(), ..before })
+                != after
+            {
+                self.connections.stop_listener(running.number);
+            }
         }
         Ok(())
     }
 
     /// Loads renewed certificates of the listeners at these positions in the configuration, as long as the future is polled.
-    pub async fn watch_tls(&self, positions: &std::collections::BTreeSet<usize>) -> std::convert::Infallible {
-        let watchers =
-            positions.iter().filter_map(|position| self.listeners.get(*position)).map(|running| async move {
-                let Some(tls) = &running.tls else { return };
-                let renewed = || running.record_certificate_expiry();
-                match tls.watch(&running.address.to_string(), &running.metrics, renewed).await {}
-            });
+    pub async fn watch_tls(&self, positions: &BTreeSet<usize>) -> std::convert::Infallible {
+        let watchers = self.listeners.iter().map(|running| async move {
+            let Some(tls) = &running.tls else { return };
+            running.is_watched.store(positions.contains(&running.number), Ordering::Relaxed);
+            let renewed = || running.record_certificate_expiry();
+            match tls.watch(&running.address.to_string(), &running.metrics, &running.is_watched, renewed).await {}
+        });
         futures_util::future::join_all(watchers.collect::<Vec<_>>()).await;
         std::future::pending().await
     }
@@ -345,6 +402,7 @@ async fn bind_listener(
         local: listener.local_addr(),
         address: options.address,
         tls,
+        is_watched: AtomicBool::new(false),
         metrics: metrics.clone(),
         app: App::new(service, options.console, options.metrics_path),
         proxy: options.proxy,

@@ -575,10 +575,10 @@ async fn tls_with_both_versions_of_http_and_a_reload() {
 
     // An invalid pair of files changes nothing. A valid pair is used for new connections; open ones stay.
     world.runtime.disk.replace(&world.directory.path().join("cert.pem"), "x".into()).await.unwrap();
-    assert!(world.server.reload_tls().await.unwrap_err().to_string().contains("cert.pem"));
+    assert!(world.server.reload_tls(&[], &BTreeSet::new()).await.unwrap_err().to_string().contains("cert.pem"));
     assert!(connect_tls(&world, &old, &[]).await.is_ok());
     let new = write_cert_and_key(&world.runtime, world.directory.path(), 2).await.ca;
-    world.server.reload_tls().await.unwrap();
+    world.server.reload_tls(&[], &BTreeSet::new()).await.unwrap();
     assert!(connect_tls(&world, &new, &[]).await.is_ok());
     assert!(connect_tls(&world, &old, &[]).await.is_err());
     assert_eq!(sender.send_request(get()).await.unwrap().status(), 200);

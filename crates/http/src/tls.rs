@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustls::client::danger::HandshakeSignatureValid;
@@ -42,14 +43,14 @@ pub enum TlsError {
 
 /// TLS settings for new connections; they can be reloaded.
 pub struct Tls {
-    options: listener::Tls,
-    http2: bool,
     disk: Disk,
     clock: Clock,
     current: RwLock<LoadedTls>,
 }
 
 struct LoadedTls {
+    options: listener::Tls,
+    http2: bool,
     config: Arc<ServerConfig>,
     /// Expiry of the first certificate of the chain, in seconds since 1970.
     expires_at: Option<i64>,
@@ -100,7 +101,7 @@ impl Tls {
     /// If a file is unusable; the error names it.
     pub async fn load(options: listener::Tls, http2: bool, disk: Disk, clock: Clock) -> Result<Tls, TlsError> {
         let material = load_server_config(&options, http2, &disk, &clock).await?;
-        Ok(Tls { options, http2, disk, clock, current: RwLock::new(material) })
+        Ok(Tls { disk, clock, current: RwLock::new(material) })
     }
 
     /// Reads and checks all files again. They are used from [`Tls::activate`] on.
@@ -109,23 +110,38 @@ impl Tls {
     /// If a file is unusable, or if a certificate that is expired or not yet valid would replace a valid one. The error
     /// names the file.
     pub async fn stage(&self) -> Result<StagedTls, TlsError> {
-        let loaded = load_server_config(&self.options, self.http2, &self.disk, &self.clock).await?;
+        let (options, http2) = self.settings();
+        self.stage_with(&options, http2).await
+    }
+
+    /// Like [`Tls::stage`], with other settings.
+    pub(crate) async fn stage_with(&self, options: &listener::Tls, http2: bool) -> Result<StagedTls, TlsError> {
+        let loaded = load_server_config(options, http2, &self.disk, &self.clock).await?;
         let now = self.clock.now().seconds();
         let present = self.certificates().first_invalid(now);
         match loaded.certificates.first_invalid(now) {
             // Some chains always end with an expired certificate, which clients skip.
             Some((position, reason)) if present.is_none_or(|(known, _)| position < known) => {
-                Err(TlsError::Content { key: "tls_cert_file", path: self.options.cert_file.clone(), reason })
+                Err(TlsError::Content { key: "tls_cert_file", path: options.cert_file.clone(), reason })
             }
             _ => Ok(StagedTls(loaded)),
         }
     }
 
     /// Loads the files whenever their certificates change, and then calls `renewed`. `listener` is for the log.
-    pub(crate) async fn watch(&self, listener: &str, metrics: &Metrics, renewed: impl Fn()) -> Infallible {
+    pub(crate) async fn watch(
+        &self,
+        listener: &str,
+        metrics: &Metrics,
+        is_on: &AtomicBool,
+        renewed: impl Fn(),
+    ) -> Infallible {
         let (mut seen, mut logged) = (None, None);
         loop {
             tokio::time::sleep(WATCH_PERIOD).await;
+            if !is_on.load(Ordering::Relaxed) {
+                continue;
+            }
             let result = self.renew(&mut seen).await.map_err(|error| error.to_string());
             match &result {
                 Ok(true) => {
@@ -144,21 +160,29 @@ impl Tls {
     /// Activates changed certificates if the previous check has `seen` the same ones: a chain that is half written may
     /// look complete. Returns whether it did.
     async fn renew(&self, seen: &mut Option<Certificates>) -> Result<bool, TlsError> {
-        let before = seen.take();
-        let found = seen.insert(Certificates::load(&self.options, &self.disk).await?);
+        let (before, (options, _)) = (seen.take(), self.settings());
+        let found = seen.insert(Certificates::load(&options, &self.disk).await?);
         if *found == self.certificates() || before.as_ref() != Some(&*found) {
             return Ok(false);
         }
         if found.lacks_intermediate_of(&self.certificates()) {
             let reason = "it lacks the intermediate certificate of the present chain: add it, or send SIGHUP".into();
-            return Err(TlsError::Content { key: "tls_cert_file", path: self.options.cert_file.clone(), reason });
+            return Err(TlsError::Content { key: "tls_cert_file", path: options.cert_file.clone(), reason });
         }
         let staged = self.stage().await?;
-        let is_unchanged = staged.0.certificates == *found;
+        // A reload may have changed the settings in the meantime.
+        let is_unchanged =
+            staged.0.certificates == *found && (staged.0.options.clone(), staged.0.http2) == self.settings();
         if is_unchanged {
             self.activate(staged);
         }
         Ok(is_unchanged)
+    }
+
+    /// Returns the options, and whether HTTP/2 is offered.
+    pub(crate) fn settings(&self) -> (listener::Tls, bool) {
+        let current = self.current.read();
+        (current.options.clone(), current.http2)
     }
 
     fn certificates(&self) -> Certificates {
@@ -233,7 +257,7 @@ async fn load_server_config(
         true => vec![ALPN_HTTP2.to_vec(), b"http/1.1".to_vec()],
         false => vec![b"http/1.1".to_vec()],
     };
-    Ok(LoadedTls { config: Arc::new(config), expires_at: end, certificates })
+    Ok(LoadedTls { options: options.clone(), http2, config: Arc::new(config), expires_at: end, certificates })
 }
 
 fn certificate_expiry(certificate: &CertificateDer<'static>) -> Option<i64> {

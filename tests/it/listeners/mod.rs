@@ -1,5 +1,6 @@
 //! The HTTP listeners of a real server.
 
 mod limits;
+mod reload;
 mod settings;
 mod transports;
