@@ -70,11 +70,26 @@ impl Certificates {
         Ok(Certificates { chain, client_cas: load_client_cas(options, disk).await? })
     }
 
-    /// Returns whether this chain is a single certificate, whose issuer is an intermediate CA in `earlier`.
-    fn lacks_intermediate_of(&self, earlier: &Certificates) -> bool {
-        let Some(Ok((_, last))) = self.chain.last().map(|der| X509Certificate::from_der(der)) else { return false };
-        let mut known = earlier.chain.iter().filter_map(|der| X509Certificate::from_der(der).ok());
-        self.chain.len() == 1 && known.any(|(_, ca)| ca.subject() == last.issuer() && ca.subject() != ca.issuer())
+    /// Returns whether the chain lacks the issuer of its first certificate, and clients probably lack it too. A single
+    /// certificate after a single one is taken for that of another root.
+    fn lacks_intermediate_after(&self, earlier: &Certificates) -> bool {
+        let (chain, earlier) = (self.parse_chain(), earlier.parse_chain());
+        let (Some(leaf), Some(earlier_leaf)) = (chain.first(), earlier.first()) else { return false };
+        let has_issuer = |chain: &[X509Certificate<'_>], of: &X509Certificate<'_>| {
+            chain.iter().any(|ca| ca.subject().as_raw() == of.issuer().as_raw())
+        };
+        let is_root = |ca: &X509Certificate<'_>| ca.subject().as_raw() == ca.issuer().as_raw();
+        // Clients have accepted the earlier chain, so they have the issuers at which it ended.
+        let is_trusted = earlier.iter().any(|known| {
+            known.issuer().as_raw() == leaf.issuer().as_raw() && (is_root(known) || !has_issuer(&earlier, known))
+        });
+        let had_intermediate =
+            earlier.iter().any(|ca| ca.subject().as_raw() == earlier_leaf.issuer().as_raw() && !is_root(ca));
+        !has_issuer(&chain, leaf) && !is_trusted && (had_intermediate || chain.len() > 1)
+    }
+
+    fn parse_chain(&self) -> Vec<X509Certificate<'_>> {
+        self.chain.iter().filter_map(|der| Some(X509Certificate::from_der(der).ok()?.1)).collect()
     }
 
     /// Returns the position of the chain's first certificate that is malformed or not valid at `now`, and the reason.
@@ -107,8 +122,8 @@ impl Tls {
     /// Reads and checks all files again. They are used from [`Tls::activate`] on.
     ///
     /// # Errors
-    /// If a file is unusable, or if a certificate that is expired or not yet valid would replace a valid one. The error
-    /// names the file.
+    /// If a file is unusable, or if a chain that is incomplete, expired or not yet valid would replace a valid one. The
+    /// error names the file.
     pub async fn stage(&self) -> Result<StagedTls, TlsError> {
         let (options, http2) = self.settings();
         self.stage_with(&options, http2).await
@@ -118,14 +133,20 @@ impl Tls {
     pub(crate) async fn stage_with(&self, options: &listener::Tls, http2: bool) -> Result<StagedTls, TlsError> {
         let loaded = load_server_config(options, http2, &self.disk, &self.clock).await?;
         let now = self.clock.now().seconds();
-        let present = self.certificates().first_invalid(now);
-        match loaded.certificates.first_invalid(now) {
+        let present = self.certificates();
+        let invalid = present.first_invalid(now).map(|(position, _)| position);
+        // Log rotation sends SIGHUP too, so only another path says that the operator wants such a chain.
+        let is_renewal = options.cert_file == self.settings().0.cert_file && invalid != Some(0);
+        let reason = match loaded.certificates.first_invalid(now) {
             // Some chains always end with an expired certificate, which clients skip.
-            Some((position, reason)) if present.is_none_or(|(known, _)| position < known) => {
-                Err(TlsError::Content { key: "tls_cert_file", path: options.cert_file.clone(), reason })
+            Some((position, reason)) if invalid.is_none_or(|known| position < known) => reason,
+            _ if is_renewal && loaded.certificates.lacks_intermediate_after(&present) => {
+                "it lacks the intermediate certificate: append the certificate of the issuer, even if that is a root"
+                    .into()
             }
-            _ => Ok(StagedTls(loaded)),
-        }
+            _ => return Ok(StagedTls(loaded)),
+        };
+        Err(TlsError::Content { key: "tls_cert_file", path: options.cert_file.clone(), reason })
     }
 
     /// Loads the files whenever their certificates change, and then calls `renewed`. `listener` is for the log.
@@ -164,10 +185,6 @@ impl Tls {
         let found = seen.insert(Certificates::load(&options, &self.disk).await?);
         if *found == self.certificates() || before.as_ref() != Some(&*found) {
             return Ok(false);
-        }
-        if found.lacks_intermediate_of(&self.certificates()) {
-            let reason = "it lacks the intermediate certificate of the present chain: add it, or send SIGHUP".into();
-            return Err(TlsError::Content { key: "tls_cert_file", path: options.cert_file.clone(), reason });
         }
         let staged = self.stage().await?;
         // A reload may have changed the settings in the meantime.

@@ -167,21 +167,50 @@ async fn a_listener_that_verifies_clients_resumes_no_session() {
 }
 
 #[tokio::test]
-async fn a_chain_loses_its_intermediate_only_by_a_signal() {
+async fn a_renewed_chain_needs_its_intermediate() {
     let (files, key) = (TlsFiles::new(), rcgen::KeyPair::generate().unwrap());
     let named = |name: &str| {
         let mut params = rcgen::CertificateParams::default();
         params.distinguished_name.push(rcgen::DnType::CommonName, name);
         params
     };
-    let [leaf, intermediate] = [("leaf", "intermediate"), ("intermediate", "root")]
-        .map(|(name, issuer)| named(name).signed_by(&key, &rcgen::Issuer::new(named(issuer), &key)).unwrap().pem());
+    // `a/b` is the certificate of `a` that `b` has issued.
+    let chain = |links: &str| -> String {
+        let pairs = links.split(' ').map(|link| link.split_once('/').unwrap());
+        let sign =
+            |(name, issuer)| named(name).signed_by(&key, &rcgen::Issuer::new(named(issuer), &key)).unwrap().pem();
+        // `cat` joins the markers of files without a final newline.
+        pairs.map(sign).map(|pem| pem.trim_end().to_string()).collect()
+    };
     files.write("key.pem", &key.serialize_pem()).await;
-    files.write("cert.pem", &format!("{}{intermediate}", leaf.trim_end())).await;
-    let (tls, mut seen) = (files.load(files.options()).await.unwrap(), None);
-    assert_eq!(tls.certificates().chain.len(), 2);
-    files.write("cert.pem", &leaf).await;
-    assert!(!tls.renew(&mut seen).await.unwrap());
-    assert!(tls.renew(&mut seen).await.unwrap_err().to_string().contains("intermediate"));
-    assert!(tls.stage().await.is_ok());
+    for (old, new, is_accepted) in [
+        ("leaf/r1 r1/root", "leaf/r1", false),
+        ("leaf/r1 r1/root", "leaf/r2", false),
+        ("leaf/r1 r1/root", "leaf/r2 root/root", false),
+        ("leaf/r1 r1/root", "leaf/r2 r1/root", false),
+        ("leaf/root", "leaf/r2 root/root", false),
+        ("leaf/r1 r1/root", "leaf/r2 r2/root", true),
+        ("leaf/r1 r1/root", "leaf/r2 r2/other", true),
+        ("leaf/r1 r1/root", "leaf/root", true),
+        ("leaf/r1 r1/root root/root", "leaf/root", true),
+        ("leaf/r1 r1/root", "leaf/other other/other", true),
+        ("leaf/r1 r1/root", "leaf/leaf", true),
+        ("leaf/root root/root", "leaf/root", true),
+        ("leaf/root", "leaf/other", true),
+    ] {
+        files.write("cert.pem", &chain(old)).await;
+        let (tls, mut seen) = (files.load(files.options()).await.unwrap(), None);
+        assert_eq!(tls.certificates().chain.len(), old.split(' ').count());
+        for file in ["cert.pem", "other.pem"] {
+            files.write(file, &chain(new)).await;
+        }
+        assert_eq!(tls.stage().await.is_ok(), is_accepted, "{old} to {new}");
+        assert!(
+            tls.stage_with(&listener::Tls { cert_file: files.path("other.pem"), ..files.options() }, true)
+                .await
+                .is_ok()
+        );
+        assert!(!tls.renew(&mut seen).await.unwrap());
+        assert_eq!(tls.renew(&mut seen).await.is_ok(), is_accepted, "{old} to {new}");
+    }
 }
