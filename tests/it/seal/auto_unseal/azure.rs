@@ -33,12 +33,12 @@ fn answer(desk: &MockState, own: &str, asked: &MockRequest) -> (u16, Value) {
     let value = URL_SAFE_NO_PAD.decode(body["value"].as_str().unwrap_or_default()).unwrap_or_default();
     let turned: Vec<u8> = value.iter().map(|byte| byte ^ 0x5a).collect();
     match asked.line.as_str() {
-        "POST /keys/unseal//wrapkey?api-version=2025-07-01" => {
+        "POST /keys/unseal//wrapkey?api-version=7.4" => {
             // The limit of RSA-OAEP with SHA-256 and a key of 2048 bits.
             desk.check_request(value.len() <= 190, "too long for the key");
             desk.record_plaintext(&value);
         }
-        "POST /keys/unseal/v7/unwrapkey?api-version=2025-07-01" => {}
+        "POST /keys/unseal/v7/unwrapkey?api-version=7.4" => {}
         line => desk.check_request(false, format!("no such call: {line}")),
     }
     (200, json!({ "kid": format!("{own}/keys/unseal/v7"), "value": URL_SAFE_NO_PAD.encode(turned) }))

@@ -80,7 +80,8 @@ impl AzureKeyVault {
 
     /// Sends a request for a key: `NAME/VERSION`, or `NAME/` for the newest version.
     async fn call(&self, operation: &str, key: &str, value: &[u8]) -> Result<Value, KmsError> {
-        let url = format!("{}/keys/{}/{operation}?api-version=2025-07-01", self.vault, check_path_segment(key)?);
+        // Government clouds and Azure Stack get new versions of the API late.
+        let url = format!("{}/keys/{}/{operation}?api-version=7.4", self.vault, check_path_segment(key)?);
         let value = Zeroizing::new(URL_SAFE_NO_PAD.encode(value));
         for is_last in [false, true] {
             let body = json!({ "alg": "RSA-OAEP-256", "value": *value });

@@ -106,8 +106,7 @@ fn fake_azure(line: &str, authorization: &str, body: &str) -> (u16, Value) {
     let value = body["value"].as_str().map(|value| URL_SAFE_NO_PAD.decode(value).expect("base64url")).expect("a value");
     let turned: Vec<u8> = value.iter().rev().copied().collect();
     match line {
-        "POST vault:80/keys/k//wrapkey?api-version=2025-07-01"
-        | "POST vault:80/keys/k/v7/unwrapkey?api-version=2025-07-01" => {
+        "POST vault:80/keys/k//wrapkey?api-version=7.4" | "POST vault:80/keys/k/v7/unwrapkey?api-version=7.4" => {
             (200, json!({ "kid": "https://vault/keys/k/v7", "value": URL_SAFE_NO_PAD.encode(turned) }))
         }
         _ => (403, json!({ "error": { "code": "Forbidden", "message": line } })),
