@@ -15,6 +15,7 @@ use super::{ListPage, StoreError, StoredObject, escape_path, format_query, incom
 use crate::seal::kms::{AzureKeyVault, AzureOptions as TokenOptions, SecretSetting};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::secret::Secret;
+use holdfast_outbound::cloud::azure::Cloud;
 use holdfast_outbound::{Address, BufferedResponse, Http, Request};
 
 #[derive(Clone, Debug)]
@@ -68,15 +69,14 @@ impl AzureClient {
         env: Arc<BTreeMap<String, String>>,
     ) -> Result<AzureClient, StoreError> {
         let AzureOptions { container, account, endpoint, environment, access } = options;
-        let cloud = environment.clone().unwrap_or_default().to_ascii_uppercase();
-        let suffix = match cloud.as_str() {
-            "AZUREUSGOVERNMENTCLOUD" => "blob.core.usgovcloudapi.net",
-            "AZURECHINACLOUD" => "blob.core.chinacloudapi.cn",
-            _ => "blob.core.windows.net",
+        let endpoint = match endpoint {
+            Some(endpoint) => endpoint,
+            None => {
+                let cloud = Cloud::find(environment.as_deref().unwrap_or_default(), &env)?;
+                format!("https://{account}.{}", cloud.blob_suffix)
+            }
         };
-        let own = format!("https://{account}.{suffix}");
-        let endpoint = endpoint.unwrap_or(own).trim_end_matches('/').to_string();
-        let base = format!("{endpoint}/{}", escape_path(&container));
+        let base = format!("{}/{}", endpoint.trim_end_matches('/'), escape_path(&container));
         Address::parse(&base).map_err(|reason| StoreError::permanent(format!("{base}: {reason}")))?;
         let access = match access {
             AzureAccess::Shared(key) => {
@@ -222,3 +222,32 @@ const DATE: HeaderName = HeaderName::from_static("x-ms-date");
 const VERSION_HEADER: HeaderName = HeaderName::from_static("x-ms-version");
 const RANGE: HeaderName = HeaderName::from_static("x-ms-range");
 const BLOB_TYPE: HeaderName = HeaderName::from_static("x-ms-blob-type");
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_outbound::HttpOptions;
+    use holdfast_outbound::testing::{FakeWebServer, make_response};
+
+    #[tokio::test]
+    async fn the_name_of_the_cloud_chooses_the_host() {
+        let web = FakeWebServer::new(|_| make_response(200, ""));
+        for (name, base) in [
+            ("AzureCloud", Some("https://a.blob.core.windows.net/c")),
+            ("AzureUSGovernment", Some("https://a.blob.core.usgovcloudapi.net/c")),
+            ("AzureUSGovernmentCloud", Some("https://a.blob.core.usgovcloudapi.net/c")),
+            ("AzureMoon", None),
+        ] {
+            let options = AzureOptions {
+                container: "c".into(),
+                account: "a".into(),
+                endpoint: None,
+                environment: Some(name.into()),
+                access: AzureAccess::Shared("a2V5".into()),
+            };
+            let http = Http::new(web.runtime(), HttpOptions::default());
+            let client = AzureClient::new(web.runtime(), http.clone(), http, options, Arc::default());
+            assert_eq!(client.ok().map(|client| client.base).as_deref(), base, "{name}");
+        }
+    }
+}

@@ -22,6 +22,8 @@ pub struct Cloud {
     pub graph: String,
     /// DNS suffix of key vaults.
     pub vault_suffix: &'static str,
+    /// DNS suffix of the blob services of storage accounts.
+    pub blob_suffix: &'static str,
 }
 
 impl Cloud {
@@ -30,21 +32,28 @@ impl Cloud {
     /// # Errors
     /// If the name is unknown.
     pub fn find(name: &str, env: &BTreeMap<String, String>) -> Result<Cloud, TokenError> {
-        let [login, resource_manager, graph, vault_suffix] = match name.to_ascii_uppercase().as_str() {
-            "" | "AZUREPUBLICCLOUD" => {
-                ["login.microsoftonline.com", "management.azure.com", "graph.microsoft.com", "vault.azure.net"]
-            }
-            "AZUREUSGOVERNMENTCLOUD" => [
+        // The second names are those of Azure's CLI.
+        let [login, resource_manager, graph, vault_suffix, blob_suffix] = match name.to_ascii_uppercase().as_str() {
+            "" | "AZUREPUBLICCLOUD" | "AZURECLOUD" => [
+                "login.microsoftonline.com",
+                "management.azure.com",
+                "graph.microsoft.com",
+                "vault.azure.net",
+                "blob.core.windows.net",
+            ],
+            "AZUREUSGOVERNMENTCLOUD" | "AZUREUSGOVERNMENT" => [
                 "login.microsoftonline.us",
                 "management.usgovcloudapi.net",
                 "graph.microsoft.us",
                 "vault.usgovcloudapi.net",
+                "blob.core.usgovcloudapi.net",
             ],
             "AZURECHINACLOUD" => [
                 "login.chinacloudapi.cn",
                 "management.chinacloudapi.cn",
                 "microsoftgraph.chinacloudapi.cn",
                 "vault.azure.cn",
+                "blob.core.chinacloudapi.cn",
             ],
             _ => return Err(TokenError::Settings(format!("environment: there is no Azure cloud {name:?}"))),
         };
@@ -57,6 +66,7 @@ impl Cloud {
             resource_manager: address("AZURE_RESOURCE_MANAGER_ENDPOINT", resource_manager),
             graph: address("AZURE_GRAPH_ENDPOINT", graph),
             vault_suffix,
+            blob_suffix,
         })
     }
 }
