@@ -16,6 +16,12 @@ use holdfast_base::runtime::Entropy;
 const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
 
+/// Size of the nonce that a Thales Luna chooses in FIPS mode.
+const LONG_NONCE_BYTES: usize = 16;
+
+/// Size of each value that a seal encrypts. So the size of a ciphertext gives the size of its nonce.
+const PLAIN_BYTES: usize = 32;
+
 /// Maximum number of keys with one name that are tried.
 const KEYS_MAX: usize = 16;
 
@@ -76,7 +82,7 @@ struct TokenKey<'a> {
 impl TokenKey<'_> {
     fn encrypt(&self, locally: bool, entropy: &Entropy, associated: &[u8], plain: &[u8]) -> Result<Vec<u8>, KmsError> {
         let Algorithm::RsaOaep(hash) = self.algorithm else {
-            return encrypt_with_nonce(entropy.bytes(), plain.len(), |nonce| {
+            return encrypt_with_nonce(entropy.bytes(), |nonce| {
                 Ok(self.session.encrypt(&gcm_mechanism(nonce, associated)?, self.handle, plain)?)
             });
         };
@@ -93,8 +99,8 @@ impl TokenKey<'_> {
             Algorithm::RsaOaep(hash) => self.session.decrypt(&oaep_mechanism(hash), self.handle, blob),
             Algorithm::AesGcm => {
                 let too_short = || KmsError::configuration("the encrypted seal key is too short");
-                let (nonce, ciphertext) = blob.split_first_chunk::<NONCE_BYTES>().ok_or_else(too_short)?;
-                let mut nonce = *nonce;
+                let (nonce, ciphertext) = split_nonce(blob).ok_or_else(too_short)?;
+                let mut nonce = nonce.to_vec();
                 self.session.decrypt(&gcm_mechanism(&mut nonce, associated)?, self.handle, ciphertext)
             }
         };
@@ -103,30 +109,40 @@ impl TokenKey<'_> {
 
     /// Returns whether the key decrypts a value that it has just encrypted.
     fn works(&self, entropy: &Entropy) -> bool {
-        let (associated, plain) = (b"test", [0; 32]);
+        let (associated, plain) = (b"test", [0; PLAIN_BYTES]);
         let blob = self.encrypt(true, entropy, associated, &plain);
         blob.and_then(|blob| self.decrypt(associated, &blob)).is_ok_and(|back| *back == plain)
     }
 }
 
 /// Returns the nonce that the HSM has used, followed by ciphertext and tag. Some HSMs choose the nonce themselves: they
-/// overwrite ours, or append theirs to the tag. AWS CloudHSM also requires that ours consists of zeros.
+/// overwrite ours, or append theirs to the tag. AWS CloudHSM also requires that ours consists of zeros, and a Luna in
+/// FIPS mode that it is empty.
 fn encrypt_with_nonce(
     random: [u8; NONCE_BYTES],
-    plain_bytes: usize,
     encrypt: impl Fn(&mut [u8]) -> Result<Vec<u8>, KmsError>,
 ) -> Result<Vec<u8>, KmsError> {
-    let attempt = |mut nonce: [u8; NONCE_BYTES]| -> Result<Vec<u8>, KmsError> {
-        let mut output = encrypt(&mut nonce[..])?;
-        if output.len() != plain_bytes + TAG_BYTES + NONCE_BYTES {
-            return Ok([&nonce[..], &output[..]].concat());
+    let attempt = |nonce: &mut [u8]| -> Result<Vec<u8>, KmsError> {
+        let mut output = encrypt(nonce)?;
+        match output.len().checked_sub(PLAIN_BYTES + TAG_BYTES) {
+            Some(appended @ (NONCE_BYTES | LONG_NONCE_BYTES)) => output.rotate_right(appended),
+            _ => output = [&nonce[..], &output[..]].concat(),
         }
-        output.rotate_right(NONCE_BYTES);
         Ok(output)
     };
-    // GCM is broken by a repeated nonce, so a result with unchanged zeros is discarded.
-    let zeros = [0; NONCE_BYTES];
-    attempt(random).or_else(|refusal| attempt(zeros).ok().filter(|blob| !blob.starts_with(&zeros)).ok_or(refusal))
+    // GCM is broken by a repeated nonce, so a result with unchanged zeros or without a nonce is discarded.
+    let has_own_nonce =
+        |blob: &Vec<u8>| split_nonce(blob).is_some_and(|(nonce, _)| nonce.iter().any(|byte| *byte != 0));
+    let chosen_by_hsm = |nonce: &mut [u8]| attempt(nonce).ok().filter(has_own_nonce);
+    attempt(&mut { random })
+        .or_else(|refusal| chosen_by_hsm(&mut [0; NONCE_BYTES]).or_else(|| chosen_by_hsm(&mut [])).ok_or(refusal))
+}
+
+/// Returns the nonce, and the ciphertext with its tag.
+fn split_nonce(blob: &[u8]) -> Option<(&[u8], &[u8])> {
+    let is_long = blob.len() == LONG_NONCE_BYTES + PLAIN_BYTES + TAG_BYTES;
+    let size = if is_long { LONG_NONCE_BYTES } else { NONCE_BYTES };
+    blob.split_at_checked(size).filter(|(_, ciphertext)| ciphertext.len() >= PLAIN_BYTES + TAG_BYTES)
 }
 
 /// Several nodes may have generated a key at the same time. All of them then choose the one with the lowest id, and its
@@ -262,20 +278,31 @@ fn describe(name: &KeyName) -> String {
 mod tests {
     use super::*;
 
+    const CIPHERTEXT: [u8; PLAIN_BYTES + TAG_BYTES] = [9; PLAIN_BYTES + TAG_BYTES];
+
     #[test]
     fn an_hsm_may_choose_any_nonce_but_zeros() {
-        let expected = [vec![7; NONCE_BYTES], vec![9; 20]].concat();
-        let appended = encrypt_with_nonce([1; NONCE_BYTES], 4, |_| Ok([vec![9; 20], vec![7; NONCE_BYTES]].concat()));
+        let expected = [&[7; NONCE_BYTES][..], &CIPHERTEXT].concat();
+        let appended = encrypt_with_nonce([1; NONCE_BYTES], |_| Ok([&CIPHERTEXT[..], &[7; NONCE_BYTES]].concat()));
         assert_eq!(appended.ok(), Some(expected.clone()));
         for (chosen, expected) in [(7, Some(expected)), (0, None)] {
-            let blob = encrypt_with_nonce([1; NONCE_BYTES], 4, |nonce| {
-                if nonce[0] != 0 {
+            let blob = encrypt_with_nonce([1; NONCE_BYTES], |nonce| {
+                if nonce.contains(&1) {
                     return Err(KmsError::configuration("expected zeros"));
                 }
                 nonce.fill(chosen);
-                Ok(vec![9; 20])
+                Ok(CIPHERTEXT.to_vec())
             });
             assert_eq!(blob.ok(), expected);
         }
+    }
+
+    #[test]
+    fn an_hsm_may_take_no_nonce_and_append_a_long_one() {
+        let blob = encrypt_with_nonce([1; NONCE_BYTES], |nonce| match nonce.is_empty() {
+            true => Ok([&CIPHERTEXT[..], &[7; LONG_NONCE_BYTES]].concat()),
+            false => Err(KmsError::configuration("expected no nonce")),
+        });
+        assert_eq!(split_nonce(&blob.unwrap()), Some((&[7; LONG_NONCE_BYTES][..], &CIPHERTEXT[..])));
     }
 }
