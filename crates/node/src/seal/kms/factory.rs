@@ -69,7 +69,7 @@ pub async fn create_kms(
             };
             let own = TransitOptions {
                 address: options.required("address")?.to_string(),
-                token: secret("token").map_err(fault)?.ok_or_else(|| options.stanza_error("\"token\" is missing"))?,
+                token: secret("token").map_err(fault)?,
                 mount_path: options.required("mount_path")?.to_string(),
                 key_name: options.required("key_name")?.to_string(),
                 namespace: text("namespace"),

@@ -271,7 +271,7 @@ fn a_transit_key_must_exist_and_the_original_one_decrypts() {
         let open = |key: &str| {
             let options = TransitOptions {
                 address: "http://vault/".into(),
-                token: SecretSetting::Given("t".into()),
+                token: Some(SecretSetting::Given("t".into())),
                 mount_path: "a/transit/".into(),
                 key_name: key.into(),
                 namespace: None,
@@ -315,7 +315,7 @@ fn a_transit_request_follows_a_standby_to_the_active_node() {
         });
         let options = TransitOptions {
             address: "http://standby".into(),
-            token: SecretSetting::Given("t".into()),
+            token: Some(SecretSetting::Given("t".into())),
             mount_path: "transit".into(),
             key_name: "k".into(),
             namespace: None,
@@ -357,7 +357,7 @@ async fn an_outage_does_not_prove_that_a_transit_key_exists() {
     let web = FakeWebServer::new(|_| make_response(502, "upstream: 500 Internal Server Error"));
     let options = TransitOptions {
         address: "http://vault".into(),
-        token: SecretSetting::Given("t".into()),
+        token: Some(SecretSetting::Given("t".into())),
         mount_path: "transit".into(),
         key_name: "k".into(),
         namespace: None,
@@ -366,4 +366,23 @@ async fn an_outage_does_not_prove_that_a_transit_key_exists() {
     let transit = Transit::new(web.runtime(), Http::new(web.runtime(), HttpOptions::default()), options);
     assert_eq!(transit.wrap(KEY, "cluster").await.unwrap_err().remedy, RetryClass::Wait);
     assert_eq!(web.take_requests().len(), 1, "an encryption would create a missing key");
+}
+
+#[tokio::test]
+async fn a_transit_stanza_without_a_token_sends_none() {
+    let web = FakeWebServer::new(|_| make_response(200, json!({ "data": { "plaintext": "AA==" } })));
+    let options = TransitOptions {
+        address: "http://proxy".into(),
+        token: None,
+        mount_path: "transit".into(),
+        key_name: "k".into(),
+        namespace: None,
+        renews: true,
+    };
+    let transit = Transit::new(web.runtime(), Http::new(web.runtime(), HttpOptions::default()), options);
+    assert_eq!(transit.tend().await, Ok(None));
+    let wrapped = WrappedKey { key_id: "transit/k:v1".into(), context: String::new(), blob: "vault:v1:x".into() };
+    transit.unwrap(&wrapped).await.unwrap();
+    let tokens = web.take_requests().into_iter().map(|request| request.headers.contains_key("x-vault-token"));
+    assert_eq!(tokens.collect::<Vec<_>>(), [false]);
 }

@@ -20,8 +20,8 @@ use holdfast_outbound::{BufferedResponse, Http, Request};
 pub struct TransitOptions {
     /// Address of the other server: `https://host:8200`.
     pub address: String,
-    /// The token for the other server.
-    pub token: SecretSetting,
+    /// The token for the other server; `None` if a proxy adds it.
+    pub token: Option<SecretSetting>,
     /// Path of the engine's mount.
     pub mount_path: String,
     pub key_name: String,
@@ -62,12 +62,14 @@ impl Transit {
     }
 
     async fn build_request(&self, url: &str, body: &Value) -> Result<Request, KmsError> {
-        let token = self.options.token.get(&self.runtime.disk).await?;
-        let token = token.danger_expose_text().trim();
         let mut request = Request::json(url, body)
-            .with_header(HeaderName::from_static("x-vault-request"), HeaderValue::from_static("true"))
-            .with_secret(HeaderName::from_static("x-vault-token"), token)
-            .map_err(|broken| KmsError::configuration(broken.reason))?;
+            .with_header(HeaderName::from_static("x-vault-request"), HeaderValue::from_static("true"));
+        if let Some(token) = &self.options.token {
+            let token = token.get(&self.runtime.disk).await?;
+            request = request
+                .with_secret(HeaderName::from_static("x-vault-token"), token.danger_expose_text().trim())
+                .map_err(|broken| KmsError::configuration(broken.reason))?;
+        }
         if let Some(namespace) = &self.options.namespace {
             let namespace = HeaderValue::from_str(namespace);
             let namespace = namespace.map_err(|_| KmsError::configuration("the namespace is not valid"))?;
@@ -126,7 +128,7 @@ fn classify_error(answer: &BufferedResponse) -> KmsError {
     let text = response_excerpt(answer);
     match answer.status.as_u16() {
         403 => KmsError::needs_operator(format!(
-            "{text}: its token has expired, was revoked, or has no policy for `update` on the key's encrypt and decrypt"
+            "{text}: its token has expired, is missing or revoked, or has no policy for `update` on the key's encrypt and decrypt"
         )),
         400 if ApiMessage::TransitVersionTooOld.is_in(&text) => KmsError::needs_operator(format!(
             "{text}: lower min_decryption_version until the seal key has been encrypted again"
@@ -211,7 +213,7 @@ impl Kms for Transit {
     /// next restart.
     fn tend(&self) -> BoxFuture<'_, Result<Option<Duration>, KmsError>> {
         Box::pin(async move {
-            if !self.options.renews {
+            if !self.options.renews || self.options.token.is_none() {
                 return Ok(None);
             }
             let answer = self.send("auth/token/renew-self", json!({})).await?;
