@@ -30,6 +30,15 @@ impl Raft {
         self.members()
     }
 
+    /// Returns the labels of the other members, including those whose removal is not committed: they still have the keys.
+    pub fn other_key_holders(&self) -> BTreeMap<Incarnation, String> {
+        let metrics = self.inner().openraft.metrics();
+        let metrics = metrics.borrow_watched();
+        let committed = metrics.committed_membership_config.membership().nodes();
+        let members = committed.chain(metrics.membership_config.membership().nodes());
+        members.filter(|(id, _)| **id != metrics.id).map(|(id, member)| (*id, member.label.clone())).collect()
+    }
+
     pub async fn add_learner(&self, incarnation: Incarnation, member: Member) -> Result<(), ProposeError> {
         self.change_membership(ChangeMembers::AddNodes(BTreeMap::from([(incarnation, member)]))).await
     }

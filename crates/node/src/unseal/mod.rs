@@ -28,6 +28,7 @@ use holdfast_backend::logical::{Error, RawBody, Request, Response, Result};
 use holdfast_base::records::plain::SealConfig;
 use holdfast_config::SealKind;
 use holdfast_raft::command::CommandBody;
+use holdfast_raft::types::Incarnation;
 
 /// Time that `sys/seal` waits for a quorum, and then again for the confirmations of the other nodes.
 const SEAL_WAIT: Duration = Duration::from_secs(1);
@@ -106,10 +107,7 @@ async fn seal_without_log(node: &Node, id: SealId) -> Result<Response> {
     let patience = if is_stored_elsewhere { SEAL_WAIT } else { 3 * SEAL_WAIT };
     let is_stored = node.pending_seals.wait_until_durable(patience).await;
     // A member that only reports to be sealed does not count: its KMS may unseal it at any moment.
-    let mut members = node.raft.members();
-    members.retain(|member| member.incarnation != node.raft.identity().incarnation());
-    members.retain(|member| !replies.contains_key(&member.incarnation));
-    let response = unconfirmed_response(members.into_iter().map(|member| member.label).collect());
+    let response = unconfirmed_response(members_without(node, |id| replies.contains_key(&id)));
     if is_stored || is_stored_elsewhere {
         return Ok(response);
     }
@@ -154,11 +152,15 @@ async fn wait_for_confirmations(node: &Node) -> Vec<String> {
 
 /// Returns the names of members that have not confirmed that they are sealed.
 fn unconfirmed_members(node: &Node) -> Vec<String> {
-    let own = node.raft.identity().incarnation();
     let peers = node.raft.transport().peers();
-    let confirmed = |id| peers.iter().any(|peer| peer.incarnation == id && peer.is_sealed());
-    let others = node.raft.members().into_iter().filter(|member| member.incarnation != own);
-    others.filter(|member| !confirmed(member.incarnation)).map(|member| member.label).collect()
+    members_without(node, |id| peers.iter().any(|peer| peer.incarnation == id && peer.is_sealed()))
+}
+
+fn members_without(node: &Node, has_confirmed: impl Fn(Incarnation) -> bool) -> Vec<String> {
+    let members = node.raft.other_key_holders().into_iter();
+    let mut labels: Vec<String> = members.filter(|(id, _)| !has_confirmed(*id)).map(|(_, label)| label).collect();
+    labels.sort();
+    labels
 }
 
 fn unconfirmed_response(unconfirmed: Vec<String>) -> Response {
