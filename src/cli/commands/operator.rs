@@ -1,5 +1,7 @@
 //! `operator`: init, unseal, seal, step-down, key-status, rotate, members. The rest is in [`super::raft`].
 
+use std::io::IsTerminal;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::Method;
@@ -290,15 +292,33 @@ unseal command. The raw error was:  {reason}"
 async fn seal(context: &Context, seal: Seal) -> Outcome {
     exact_args::<0>(seal.args)?;
     let client = context.client().await?;
+    if !seal.node {
+        confirm_cluster_seal(context)?;
+    }
     let request = ApiRequest::new(Method::PUT, "sys/seal");
     let request = if seal.node { request.query("scope", "node") } else { request };
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context("Error sealing"))?;
     output::print_line("Success! Vault is sealed.");
+    if !seal.node {
+        output::print_error(&output::wrap_text(CLUSTER_SEALED, 0));
+    }
     // Holdfast's servers report which nodes have confirmed.
     match answer.filter(|answer| !answer.is_empty() || !answer.warnings().is_empty()) {
         Some(answer) => output::print_secret(context, &answer),
         None => Ok(0),
+    }
+}
+
+/// Asks on a terminal, because Vault's operators use this command to take one node out of service.
+fn confirm_cluster_seal(context: &Context) -> Result<(), Failure> {
+    if !std::io::stdin().is_terminal() || context.global.non_interactive || context.is_dry_run() {
+        return Ok(());
+    }
+    output::print_error("This seals all nodes of the cluster; -node seals only one. Type yes to seal all:");
+    match std::io::stdin().lines().next() {
+        Some(Ok(answer)) if answer.trim() == "yes" => Ok(()),
+        _ => Err(Failure::local("Nothing was sealed")),
     }
 }
 
@@ -399,6 +419,9 @@ fn to_rfc822(rfc3339: &str) -> String {
         Err(_) => rfc3339.to_string(),
     }
 }
+
+const CLUSTER_SEALED: &str = "The whole cluster is sealed. To lift the seal, enter the unseal or recovery keys with \
+    \"operator unseal\"; if there are none, restart a node. \"operator seal -node\" seals only one node.";
 
 const AUTO: &str = "Auto Unseal Options";
 pub(super) const DEFAULT_SHARES: i64 = 5;

@@ -497,7 +497,8 @@ pub(super) const OPERATOR: &[CommandHelp] = &[
     ),
     help_entry(
         "operator seal",
-        "Seals the cluster: every node deletes its keys from memory and serves nothing until it is unsealed again.",
+        "Seals the cluster: every node deletes its keys from memory and serves nothing until it is unsealed again. \
+         Vault seals only the active node. On a terminal, the command asks first.",
         &[("Seal all nodes", "operator seal"), ("Seal one node only", "operator seal -node")],
     ),
     help_entry(

@@ -65,7 +65,10 @@ fn a_seal_without_a_quorum_works_at_once_and_reaches_the_others_later() {
         .output()
         .expect("the client");
     assert_contains_all(&String::from_utf8_lossy(&sealed.stdout), &["Success! Vault is sealed."]);
-    assert_contains_all(&String::from_utf8_lossy(&sealed.stderr), &["WARNING!", "not confirmed sealed yet: vault-"]);
+    assert_contains_all(
+        &String::from_utf8_lossy(&sealed.stderr),
+        &["The whole cluster is sealed", "seal -node", "WARNING!", "not confirmed sealed yet: vault-"],
+    );
     assert!(from.elapsed() < Duration::from_secs(5), "it took {:?}", from.elapsed());
     assert_eq!(cluster.nodes[one].health(), 503);
     // The node stays sealed after a restart. Shares that are entered before the seal is committed do not undo it.
