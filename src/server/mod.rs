@@ -196,7 +196,6 @@ impl Node {
         core.node.set_challenge_fetcher(join::request_challenge);
         core.mounts.set_environment(Arc::clone(&environment.0));
         core.node.set_seals(build::build_seals(&config, &runtime, &environment).await?);
-        core.node.seals.note_stanzas(&config.seals);
         if config.storage.has_join_targets() {
             core.node.expect_to_join();
         }

@@ -35,11 +35,13 @@ pub(super) async fn reload(node: &Node, log: &LogHandle, config: Result<Config, 
             }
             if let Err(error) = node.apply_seals(&config).await {
                 tracing::error!(%error, "could not reload the seal stanzas: the old seals stay");
+                node.core.node.seals.record_failed_reload();
                 failures.push("the seal stanzas");
             }
         }
         Err(error) => {
             tracing::error!(error, "could not reload the configuration: the old one stays");
+            node.core.node.seals.record_failed_reload();
             failures.push("the configuration");
         }
     }
@@ -88,13 +90,12 @@ impl Node {
         self.self_init.set_stanzas(config);
     }
 
-    /// Sets the seals of a configuration that was read again. The active node then changes the cluster's seals.
+    /// Sets the seals of a configuration that was read again. The cluster's seal stays as it is.
     ///
     /// # Errors
     /// The error names the stanza. The current seals stay.
     pub async fn apply_seals(&self, config: &Config) -> Result<(), holdfast_config::ConfigError> {
         let seals = build::build_seals(config, &self.runtime, &self.environment).await?;
-        self.core.node.seals.note_stanzas(&config.seals);
         self.core.node.set_seals(seals);
         Ok(())
     }

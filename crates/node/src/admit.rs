@@ -216,6 +216,7 @@ impl Node {
     /// Registers the handlers for messages from other members and joining nodes.
     pub fn serve_cluster_port(&self) {
         crate::unseal::broadcast::serve_seals(self);
+        crate::unseal::auto_unseal::members::serve_seal_changes(self);
         crate::health::probe::serve_probes(self);
         let transport = self.raft.transport();
         let this = self.clone();

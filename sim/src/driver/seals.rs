@@ -17,6 +17,11 @@ use crate::services::kms::SealConfig;
 /// Time after the start of a seal migration at which nodes are killed.
 const DYING: Range<Duration> = Duration::ZERO..Duration::from_millis(1500);
 
+/// The same for `sys/change-seal`, which takes a few round trips.
+const DYING_IN_REQUEST: Range<Duration> = Duration::ZERO..Duration::from_millis(100);
+
+const CHANGE_PATH: &str = "/v1/sys/change-seal";
+
 /// Time after which operators give up.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -47,6 +52,18 @@ impl Driver {
                     None => Vec::new(),
                 };
                 self.migrate_seal(dying).await?;
+            }
+            SealAction::Change(None) => self.change_seal().await?,
+            SealAction::Change(Some(who)) => {
+                let dying = self.select_nodes(who, bind).await?;
+                let (moment, cluster) = (self.draw.duration(&DYING_IN_REQUEST), self.cluster.clone());
+                let active =
+                    self.wait_active(PATIENCE).await.map_err(|what| Violation::liveness("serves-again", what))?;
+                let kill = async {
+                    tokio::time::sleep(moment).await;
+                    cluster.apply_change(ClusterChange::Crash(dying)).await
+                };
+                tokio::join!(self.call(active, Method::POST, CHANGE_PATH, None), kill).1?;
             }
             SealAction::ExpectSeal { who, seal, within } => {
                 for node in self.select_nodes(who, bind).await? {
@@ -102,6 +119,25 @@ impl Driver {
             tokio::time::sleep(PAUSE).await;
         }
         Err(failed(format!("the seal migration was not complete within {PATIENCE:?}")))
+    }
+
+    /// Repeats the request until all nodes have confirmed the seal.
+    async fn change_seal(&self) -> StepResult {
+        let end = tokio::time::Instant::now() + PATIENCE;
+        loop {
+            let mut answer = None;
+            if let Some(active) = self.active_node().await {
+                answer = self.call(active, Method::POST, CHANGE_PATH, None).await;
+            }
+            if answer.as_ref().is_some_and(|answer| answer.status == 204) {
+                return Ok(());
+            }
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
+                let what = format!("the seal was not changed within {PATIENCE:?}; the last answer was {answer:?}");
+                return Err(Violation::liveness("seal-changes", what));
+            }
+            self.wait_before_poll(end).await;
+        }
     }
 
     /// Waits until the node is unsealed by the seals in its configuration.

@@ -26,6 +26,7 @@ const WITHOUT_SCRIPT: &[(&str, &[&str])] = &[
             "POST sys/init",
             "POST sys/unseal",
             "POST sys/seal",
+            "POST sys/change-seal",
             "POST sys/step-down",
             "* sys/rekey*",
             "* sys/rotate/root*",

@@ -1,4 +1,4 @@
-//! `operator`: init, unseal, seal, step-down, key-status, rotate, members. The rest is in [`super::raft`].
+//! `operator`: init, unseal, seal, change-seal, step-down, key-status, rotate, members. The rest is in [`super::raft`].
 
 use std::io::IsTerminal;
 
@@ -25,6 +25,8 @@ pub(crate) enum OperatorCommand {
     AuditOverride(Box<audit_override::AuditOverride>),
     /// Measure the latency of syncs and commits on a disk.
     Bench(bench::Bench),
+    /// Make the cluster's seal match the seal stanzas.
+    ChangeSeal(ChangeSeal),
     /// Check whether a server can start with its configuration on this machine.
     Diagnose(diagnose::Diagnose),
     /// Generate a new root token.
@@ -100,6 +102,15 @@ pub struct Seal {
 }
 
 #[derive(Debug, clap::Args)]
+pub struct ChangeSeal {
+    /// Change the seal without asking the other nodes. A node with other stanzas may not unseal again.
+    #[arg(long)]
+    force: bool,
+    #[arg(hide = true)]
+    args: Vec<String>,
+}
+
+#[derive(Debug, clap::Args)]
 pub struct Unseal {
     /// The key is part of a seal migration.
     #[arg(long)]
@@ -115,6 +126,7 @@ pub(crate) async fn execute(context: &Context, operator: OperatorCommand) -> Out
     match operator {
         OperatorCommand::AuditOverride(args) => audit_override::run(context, *args).await,
         OperatorCommand::Bench(args) => bench::run(context, args).await,
+        OperatorCommand::ChangeSeal(args) => change_seal(context, args).await,
         OperatorCommand::Diagnose(args) => diagnose::run(context, args).await,
         OperatorCommand::GenerateRoot(args) => generate_root::run(context, *args).await,
         OperatorCommand::Init(args) => init(context, *args).await,
@@ -319,6 +331,19 @@ fn confirm_cluster_seal(context: &Context) -> Result<(), Failure> {
     match std::io::stdin().lines().next() {
         Some(Ok(answer)) if answer.trim() == "yes" => Ok(()),
         _ => Err(Failure::local("Nothing was sealed")),
+    }
+}
+
+async fn change_seal(context: &Context, change: ChangeSeal) -> Outcome {
+    exact_args::<0>(change.args)?;
+    let client = context.client().await?;
+    let answer = context.write(&client, ApiRequest::put("sys/change-seal", json!({ "force": change.force }))).await;
+    match answer.map_err(|failure| failure.context("Error changing the seal"))? {
+        Some(answer) if !answer.warnings().is_empty() => output::print_secret(context, &answer),
+        _ => {
+            output::print_line("Success! The cluster's seal matches the stanzas.");
+            Ok(0)
+        }
     }
 }
 

@@ -240,6 +240,16 @@ pub(super) const OPERATOR: &[CommandHelp] = &[
         ],
     ),
     help_entry(
+        "operator change-seal",
+        "Makes the cluster's seal match the seal stanzas: it adds, replaces and deletes the ways to unseal. Edit and \
+         reload all nodes first. Each node that answers tries the new seal; while a node is absent, the former seal \
+         stays beside it. The command needs sudo on sys/change-seal.",
+        &[
+            ("Apply the stanzas", "operator change-seal"),
+            ("Replace a lost key while a node is down", "operator change-seal -force"),
+        ],
+    ),
+    help_entry(
         "operator diagnose",
         "Checks whether a server can start with its configuration on this machine, and says how to correct each problem. It \
          checks keys, limits, the data directory and its disk, audit devices, certificates, ports, and the nodes to join \

@@ -30,6 +30,7 @@ pub const fn alias(path: &'static str, primary: &'static str) -> PathAlias {
 }
 
 const SYSTEM: &[PathAlias] = &[
+    alias("change-seal", "rotate").extension().narrower(),
     alias("generate-root", "generate-root/attempt"),
     alias("generate-root-token/{step}", "generate-root/{step}").extension(),
     alias("leases/renew/{id...}", "leases/renew").narrower(),

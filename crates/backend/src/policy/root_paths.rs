@@ -18,6 +18,7 @@ const PROTECTED: &[&str] = &[
     "sys/audit",
     "sys/audit/*",
     "sys/auth/*",
+    "sys/change-seal",
     "sys/config/auditing/*",
     "sys/config/control-group",
     "sys/config/cors",

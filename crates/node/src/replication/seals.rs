@@ -55,9 +55,8 @@ fn merge_primary_shares(own: &SealConfig, theirs: &[(Bytes, Bytes)]) -> Result<O
     let Some(config) = config else { return Ok(Some(BTreeMap::new())) };
     match AutoSeal::from_config(own)? {
         None => Ok((config.kind == SHAMIR).then(|| taken(&keys))),
-        Some(mut auto) => {
-            // If the shares are a further seal here, the active node adds the copy for the new ones.
-            auto.copies.retain(|copy| copy.kind != SHAMIR);
+        Some(auto) => {
+            let auto = auto.renew_shares_copy(None);
             let mut records = taken(&keys[1..2]);
             records.insert(keys[0].clone(), codec::encode(&auto.config(RecoveryConfig::from_config(&config))));
             Ok(Some(records))

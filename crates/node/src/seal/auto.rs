@@ -134,11 +134,13 @@ impl AutoSeal {
         self
     }
 
-    /// Adds the copy that the shares of `made` decrypt. If the seal key was replaced since, this copy is added later.
-    pub(super) fn add_shares_copy(mut self, made: AutoSeal) -> AutoSeal {
-        self.copies.retain(|copy| copy.kind != SHAMIR);
-        if made.check_key == self.check_key {
-            self.copies.extend(made.copies.into_iter().filter(|copy| copy.kind == SHAMIR));
+    /// Replaces the copy of the shares, if there is one, by that of `made`. If `made` has none for this seal key, an empty
+    /// copy keeps the place, and the active node fills it.
+    pub(crate) fn renew_shares_copy(mut self, made: Option<&AutoSeal>) -> AutoSeal {
+        let made = made.filter(|made| made.check_key == self.check_key);
+        let new = made.and_then(|made| made.copies.iter().find(|copy| copy.kind == SHAMIR));
+        for copy in self.copies.iter_mut().filter(|copy| copy.kind == SHAMIR) {
+            (copy.key_id, copy.blob) = new.map(|new| (new.key_id.clone(), new.blob.clone())).unwrap_or_default();
         }
         self
     }

@@ -35,7 +35,7 @@ impl NewSeal {
         Ok(match (AutoSeal::from_config(present)?, AutoSeal::from_config(&self.config)?) {
             (None, None) => Some(self.config.clone()),
             (Some(present), Some(made)) => {
-                Some(present.add_shares_copy(made).config(RecoveryConfig::from_config(&self.config)))
+                Some(present.renew_shares_copy(Some(&made)).config(RecoveryConfig::from_config(&self.config)))
             }
             _ => None,
         })
@@ -159,8 +159,8 @@ mod tests {
 
         let auto = stored_over(&key);
         assert!(auto.open_by_shares(&new).is_some() && auto.open_by_shares(&old).is_none());
-        // A copy of the old seal key would keep the active node from adding a copy of the new one.
-        let kinds: Vec<String> = stored_over(&next).copies.into_iter().map(|copy| copy.kind).collect();
-        assert_eq!(kinds, ["static"]);
+        // The old shares must not open the new seal key. The active node fills the empty copy.
+        let copies = stored_over(&next).copies;
+        assert_eq!((copies[1].kind.as_str(), copies[1].blob.len()), ("shamir", 0));
     }
 }

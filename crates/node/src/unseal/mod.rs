@@ -70,7 +70,7 @@ impl Node {
             status["cluster_name"] = Value::String(secrets.cluster.cluster_name.clone());
             status["cluster_id"] = Value::String(secrets.cluster.cluster_id.clone());
         }
-        self.add_sealed_reason(&mut status);
+        self.add_seal_warnings(&mut status, config.as_ref());
         if self.is_self_removed() {
             status["removed_from_cluster"] = json!(true);
             status["warnings"] = json!([self.removal_message()]);

@@ -10,7 +10,6 @@ use crate::Node;
 use crate::admit::propose_at_leader;
 use crate::seal::auto::AutoSeal;
 use crate::seal::{SealKey, UnsealProgress};
-use crate::unseal::auto_unseal::Migration;
 use crate::unseal::pending::SealId;
 use crate::unseal::pending_seal;
 use crate::unseal::state::SealState;
@@ -189,7 +188,7 @@ const TO_BE_ADMITTED: &str = "the unseal is pending: this node waits to be admit
 
 /// Warning after the last share of a migration that is not stored yet.
 const MIGRATING: &str = "the migration of the seal is not stored yet: keep the present seal and its stanza until the status \
-                         shows no migration";
+                         shows no migration and no warning; the log names any obstacle";
 
 impl Node {
     /// Serves `PUT sys/unseal`: adds a share, or deletes all with `reset`.
@@ -227,22 +226,18 @@ impl Node {
             return store_early_share(self, &share).await;
         };
         if self.cached_secrets().is_some() {
-            return match (migration, migrates) {
-                (Some(Migration::ToShares), true) => take_shares_for_migration(self, &share, &config).await,
-                _ => {
-                    UnsealProgress::decode_share(&share)?;
-                    self.seal_status(Vec::new()).await
-                }
-            };
+            if migrates && self.seals.is_ready_to_migrate(&config)? {
+                return take_shares_for_migration(self, &share, &config).await;
+            }
+            UnsealProgress::decode_share(&share)?;
+            return self.seal_status(Vec::new()).await;
         }
         if migration.is_some() && !migrates {
             let text = "migrate option not provided and seal migration is pending: the configuration of this node names another \
                         seal than the cluster has (operator unseal -migrate)";
             return Err(Error::invalid(text));
         }
-        if migrates && migration.is_some() {
-            self.seals.expect_migration();
-        }
+        self.seals.expect_migration(migrates && self.seals.is_ready_to_migrate(&config)?);
         // The nodes learn of the commit one after the other, so the share waits a moment.
         if pending_seal(self).await?.is_some() && !self.pending_seals.wait_until_committed(UNSEAL_WAIT).await {
             let text = "this node was sealed and waits for a quorum to seal the others: enter the shares after that";
@@ -381,6 +376,7 @@ pub(crate) async fn try_unseal(node: &Node) -> Result<bool> {
     if !lift_seal_record(node, &key).await? {
         return Ok(false);
     }
+    node.seals.offer_migration_key(&key);
     unseal_with_seal_key(node, &key, &config).await
 }
 
@@ -427,12 +423,13 @@ async fn unseal_with_seal_key(node: &Node, key: &SealKey, config: &plain::SealCo
     Ok(true)
 }
 
-/// Collects recovery shares on an unsealed node, for the change from a KMS to shares.
+/// Collects the shares for a migration on an unsealed node.
 async fn take_shares_for_migration(node: &Node, share: &str, config: &plain::SealConfig) -> Result<Response> {
     node.unsealing.add_share(share, &node.runtime.entropy)?;
     match node.unsealing.combine_shares(config)? {
         Some(key) => {
-            node.seals.set_migration_key(Arc::new(key));
+            node.seals.expect_migration(true);
+            node.seals.offer_migration_key(&Arc::new(key));
             status_after_migration(node).await
         }
         None => node.seal_status(Vec::new()).await,
@@ -442,7 +439,7 @@ async fn take_shares_for_migration(node: &Node, share: &str, config: &plain::Sea
 /// Returns the status after the last share of a migration. Waits a moment until the migration is stored.
 async fn status_after_migration(node: &Node) -> Result<Response> {
     let stored = async {
-        while !matches!(node.migration().await, Ok(None)) {
+        while node.seals.migration_key().is_some() || !matches!(node.migration().await, Ok(None)) {
             tokio::time::sleep(limits::ACTIVE_POLL).await;
         }
     };

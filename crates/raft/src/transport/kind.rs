@@ -79,6 +79,8 @@ messages! {
     LeaderHealth = 81,
     /// Asks whether the active node would serve a forwarded request. The answer is empty, or says why it cannot write.
     Probe = 82,
+    /// Lets the receiver try a new seal, or hands the keys for a seal migration to the active node.
+    SealChange = 83,
     /// Asks for the receiver's wall clock.
     Clock = 90,
     /// Asks for the receiver's journal.

@@ -48,6 +48,13 @@ pub(super) const KINDS: &[StepKind] = &[
         |fields| Ok(Action::Seal(SealAction::Migrate(fields.take_optional_selector()?))),
     ),
     step(
+        "change-seal",
+        &[],
+        &["who", "as"],
+        "calls `sys/change-seal` until the change is complete; with `who` only once, and these nodes are killed meanwhile",
+        |fields| Ok(Action::Seal(SealAction::Change(fields.take_optional_selector()?))),
+    ),
+    step(
         "expect-seal",
         &["who", "seal", "within"],
         &["as"],
@@ -82,6 +89,8 @@ pub enum SealAction {
     Lift(NodeSelector),
     /// Enters the unseal shares until the seal migration is complete. These nodes are killed meanwhile.
     Migrate(Option<NodeSelector>),
+    /// Asks the active node to apply its stanzas. These nodes are killed meanwhile.
+    Change(Option<NodeSelector>),
     /// Waits until nodes are unsealed by the seals in their configuration.
     ExpectSeal {
         who: NodeSelector,

@@ -131,8 +131,9 @@ impl ScenarioGenerator {
             self.add_step("migrate", &[]);
         } else {
             self.add_wait(1500);
-            self.add_step("crash", &[("who", "leader"), ("as", "dead")]);
+            self.add_step("change-seal", &[("who", "leader"), ("as", "dead")]);
             self.add_step("start", &[("who", "dead")]);
+            self.add_step("change-seal", &[]);
         }
         self.add_step("expect-seal", &[("who", "all"), ("seal", seal), WITHIN]);
         self.seal = if seal == "no-more" { "shares" } else { seal };

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::{all_open, init, is_open, opened_by, restart_all, rewrite, seal_of, started};
+use super::{all_open, change_seal, init, is_open, opened_by, reload, restart_all, rewrite, seal_of, started};
 use crate::support::cloud::{Moto, Relay};
 use crate::support::discovery::{Directory, Provider};
 use crate::support::ports::Ports;
@@ -86,7 +86,7 @@ fn nodes_wait_for_the_kms_and_then_unseal() {
     let health = cluster.nodes[down].get("sys/health", "").text();
     assert!(health.contains("connection refused"), "{health}");
     let backends = cluster.nodes[down].get("sys/seal-backend-status", "").ok();
-    assert_eq!((&backends["healthy"], &backends["fully_wrapped"]), (&json!(false), &json!(true)), "{backends}");
+    assert_eq!((&backends["healthy"], &backends["fully_wrapped"]), (&json!(false), &json!(false)), "{backends}");
     assert!(cluster.put(cluster.active_index(), "app", "still"));
 
     // All nodes restart during the outage.
@@ -104,11 +104,6 @@ fn nodes_wait_for_the_kms_and_then_unseal() {
     poll_until("the data is there", 20, || (cluster.read(down, "app").as_deref() == Some("still")).then_some(()));
 }
 
-/// Makes every node reload its configuration.
-fn reload(cluster: &Cluster) {
-    cluster.nodes.iter().for_each(|node| node.signal(Signal::HUP));
-}
-
 #[test]
 fn a_running_cluster_migrates_to_a_kms_to_another_key_and_back() {
     needs!("bao", "moto_server");
@@ -123,7 +118,8 @@ fn a_running_cluster_migrates_to_a_kms_to_another_key_and_back() {
     let old = service.moto.create_key();
     let stanza = service.stanza(&old, "");
     rewrite(&cluster, "cluster_name ", &format!("{stanza}\ncluster_name "));
-    reload(&cluster);
+    reload(&cluster.nodes);
+    change_seal(&cluster).ok();
     cluster.nodes.iter().for_each(|node| opened_by(node, "awskms"));
     let down = cluster.standby_index();
     restart(&mut cluster, down);
@@ -146,7 +142,8 @@ fn a_running_cluster_migrates_to_a_kms_to_another_key_and_back() {
     let (other, before) = (service.moto.create_key(), stanza);
     let stanza = service.stanza(&other, "");
     rewrite(&cluster, &before, &stanza);
-    reload(&cluster);
+    reload(&cluster.nodes);
+    change_seal(&cluster).ok();
     let wraps = |node: &crate::support::Node| {
         node.get("sys/seal-backend-status", "").json()["backends"][0]["key_id"] == json!(other)
     };
@@ -156,7 +153,7 @@ fn a_running_cluster_migrates_to_a_kms_to_another_key_and_back() {
 
     // Back to shares, which needs the recovery keys. They are the former unseal keys.
     rewrite(&cluster, &stanza, &service.stanza(&other, "  disabled = \"true\"\n"));
-    reload(&cluster);
+    reload(&cluster.nodes);
     let active = cluster.active_index();
     poll_until("it waits for the keys", 20, || {
         (seal_of(&cluster.nodes[active]) == ("awskms".into(), true, false)).then_some(())

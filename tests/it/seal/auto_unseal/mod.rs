@@ -3,15 +3,15 @@
 mod aws;
 mod azure;
 mod bad_input;
+mod changes;
 mod google;
 mod pkcs11;
 mod recovery;
-mod stale_stanzas;
 mod transit;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, ExtraConfig, Node, poll_until};
+use crate::support::{Cluster, ExtraConfig, HttpResponse, Node, poll_until};
 
 const SEAL: &str = "seal \"static\" {\n  current_key_id = \"k1\"\n  current_key = \"abababababababababababababababababababababababababababababababab\"\n}";
 
@@ -75,6 +75,23 @@ fn rewrite(cluster: &Cluster, from: &str, to: &str) {
         assert!(text.contains(from), "{text}");
         std::fs::write(node.config_path(), text.replace(from, to)).expect("a file");
     }
+}
+
+/// Makes each running node read its configuration, and waits until it has.
+fn reload(nodes: &[Node]) {
+    for node in nodes {
+        let reloads = || node.log().matches("reload triggered").count();
+        // The second reload begins when the first has ended.
+        for _ in 0..2 {
+            let before = reloads();
+            node.signal(rustix::process::Signal::HUP);
+            poll_until("the node reloads", 30, || (reloads() > before).then_some(()));
+        }
+    }
+}
+
+fn change_seal(cluster: &Cluster) -> HttpResponse {
+    cluster.active().http("POST", "sys/change-seal", &cluster.root, &Value::Null)
 }
 
 /// Returns the type of the seal, whether a seal migration is running, and whether the node is sealed.

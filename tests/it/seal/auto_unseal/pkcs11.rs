@@ -9,7 +9,9 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{SEAL, all_open, failing_init, init, is_open, opened_by, restart_all, rewrite, seal_of, started};
+use super::{
+    SEAL, all_open, change_seal, failing_init, init, is_open, opened_by, restart_all, rewrite, seal_of, started,
+};
 use crate::support::cluster::kv2_mount_body;
 use crate::support::{Cluster, Node, assert_contains_all, poll_until, programs, tested_program};
 
@@ -178,6 +180,7 @@ fn generated_keys_replace_each_other() {
     // The node starts with the old key, which the stanza no longer names.
     rewrite(&cluster, "\"first\"", "\"second\"\n  key_id = \"0x02\"\n  mechanism = 0x0009\n  rsa_oaep_hash = \"sha1\"");
     restart_all(&mut cluster);
+    change_seal(&cluster).ok();
     wait_for_backend(&cluster.nodes[0], "rsa-oaep-sha1:second:02");
     rewrite(&cluster, "generate_key = true", "");
     cluster.nodes[0].terminate();
@@ -233,7 +236,7 @@ fn an_unsealed_node_replaces_a_lost_key_with_the_same_label() {
     };
     replace_token(2);
     cluster.nodes[0].signal(Signal::HUP);
-    poll_until("the advice", 60, || cluster.nodes[0].log().contains("write to sys/rotate/root").then_some(()));
+    poll_until("the advice", 60, || cluster.nodes[0].log().contains("operator change-seal").then_some(()));
     cluster.nodes[0].http("POST", "sys/rotate/root", &cluster.root, &Value::Null).ok();
     restart_all(&mut cluster);
     all_open(&cluster);

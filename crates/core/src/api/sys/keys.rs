@@ -1,4 +1,5 @@
 //! `sys/key-status` and `sys/rotate`: state and rotation of the encryption key, and of the key of batch tokens.
+//! `sys/change-seal`: a change of the seals that protect these keys.
 
 use serde_json::json;
 
@@ -8,8 +9,9 @@ use crate::jobs::key_rotation::{self, encryption_count};
 use crate::request::{batch_key, imported_tokens};
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind};
-use holdfast_backend::logical::{Response, Result};
+use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_node::state::settings;
+use holdfast_node::unseal::auto_unseal::change::SealRequest;
 
 pub(crate) use crate::jobs::key_rotation::{SETTING, load_schedule};
 
@@ -65,6 +67,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             .risky("All batch tokens end at once.")],
     },
     Endpoint {
+        path: "change-seal",
+        about: "A change of the seals that can unseal the cluster.",
+        fields: &[Field::new("force", FieldKind::Flag, "Whether to change the seal without asking the other nodes.")],
+        verbs: &[update("Makes the cluster's seal match the stanzas of the active node.", serve!(change_seal))
+            .journaled()
+            .risky("A seal without a stanza can no longer unseal the cluster.")
+            .for_dr_operators()],
+    },
+    Endpoint {
         path: "rotate/config",
         about: "Schedule for the rotation of the encryption key.",
         fields: SCHEDULE,
@@ -105,6 +116,13 @@ async fn rotate_batch_key(core: &Core, context: &mut EndpointContext<'_>) -> Res
     imported_tokens::forget_batch_keys(context.txn).await?;
     Ok(Response::empty()
         .warn("All earlier batch tokens are invalid now, also those that you keep as DR operation tokens."))
+}
+
+async fn change_seal(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let request = if context.request.flag("force")? == Some(true) { SealRequest::Forced } else { SealRequest::Checked };
+    let term = core.node.active_term().ok_or(Error::Standby)?;
+    let warning = Box::pin(core.node.change_seal(term, request)).await?;
+    Ok(warning.into_iter().fold(Response::empty(), Response::warn))
 }
 
 async fn key_status(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

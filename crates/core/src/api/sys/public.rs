@@ -343,12 +343,16 @@ const HEALTH: &[Field] = &[
 ];
 
 const SEAL_BACKENDS: &[Field] = &[
-    Field::new("healthy", FieldKind::Flag, "Whether all seals work."),
+    Field::new(
+        "healthy",
+        FieldKind::Flag,
+        "Whether this node has verified that all its seals work, and that one can unseal it.",
+    ),
     Field::new("unhealthy_since", FieldKind::Moment, "When the first seal failed; missing if all seals work."),
     Field::new(
         "fully_wrapped",
         FieldKind::Flag,
-        "Whether all seals in use have wrapped the seal key, so that each of them can unseal the cluster.",
+        "Whether this node has verified that each enabled stanza can unseal the cluster, and that no other seal can.",
     ),
     Field::new(
         "backends",

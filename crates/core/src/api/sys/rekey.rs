@@ -26,6 +26,7 @@ use holdfast_node::seal::{self, ShareParams, UnsealProgress};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::unseal::attempts::new_shares::{RekeyParams, SealReplacement, SharesBackup, UnverifiedSeal};
 use holdfast_node::unseal::attempts::{Attempt, AttemptAuth};
+use holdfast_node::unseal::auto_unseal::change::SealRequest;
 use holdfast_node::unseal::response_without_envelope;
 
 const FINGERPRINTS: Field = Field::new(
@@ -456,7 +457,7 @@ async fn rotate_root(core: &Core, _: &mut EndpointContext<'_>) -> Result<Respons
         ));
     }
     let term = core.node.active_term().ok_or(Error::Standby)?;
-    core.node.rotate_seal_key(term).await?;
+    core.node.change_seal(term, SealRequest::NewKey).await?;
     Ok(Response::empty())
 }
 
@@ -665,7 +666,7 @@ async fn submit_old_share(
         Err(status) => Ok(status),
         Ok((answer, None)) => {
             if let Some(term) = renewed_in {
-                core.node.rotate_seal_key(term).await?;
+                core.node.change_seal(term, SealRequest::NewKey).await?;
             }
             Ok(answer)
         }

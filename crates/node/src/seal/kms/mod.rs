@@ -70,15 +70,22 @@ pub trait Kms: Send + Sync + 'static {
         self.key_id()
     }
 
-    /// Returns the id of the service's cluster, if it speaks the Vault API.
-    fn cluster_id(&self) -> BoxFuture<'_, Result<Option<String>, KmsError>> {
-        Box::pin(std::future::ready(Ok(None)))
+    /// Describes the service's own cluster, if it speaks the Vault API.
+    fn target(&self) -> BoxFuture<'_, Result<TargetCluster, KmsError>> {
+        Box::pin(std::future::ready(Ok(TargetCluster::default())))
     }
 
     /// Renews credentials that would expire. Returns the time until the next call; `None` if there is nothing to renew.
     fn tend(&self) -> BoxFuture<'_, Result<Option<Duration>, KmsError>> {
         Box::pin(std::future::ready(Ok(None)))
     }
+}
+
+/// The cluster behind a transit seal.
+#[derive(Default)]
+pub struct TargetCluster {
+    pub id: Option<String>,
+    pub is_sealed_by_transit: bool,
 }
 
 /// An encrypted key and what decrypting it needs.

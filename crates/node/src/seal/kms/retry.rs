@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use super::{Kms, KmsError, RetryClass, WrappedKey};
+use super::{Kms, KmsError, RetryClass, TargetCluster, WrappedKey};
 
 /// The pauses between the attempts.
 const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(300)];
@@ -56,8 +56,8 @@ impl<K: Kms> Kms for Retrying<K> {
         Box::pin(with_retries(move || self.0.unwrap_foreign(key_id, blob)))
     }
 
-    fn cluster_id(&self) -> BoxFuture<'_, Result<Option<String>, KmsError>> {
-        Box::pin(with_retries(|| self.0.cluster_id()))
+    fn target(&self) -> BoxFuture<'_, Result<TargetCluster, KmsError>> {
+        Box::pin(with_retries(|| self.0.target()))
     }
 
     fn tend(&self) -> BoxFuture<'_, Result<Option<Duration>, KmsError>> {

@@ -9,7 +9,9 @@ use http::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::{Kms, KmsError, SecretSetting, WrappedKey, check_path_segment, require_own_key, response_excerpt};
+use super::{
+    Kms, KmsError, SecretSetting, TargetCluster, WrappedKey, check_path_segment, require_own_key, response_excerpt,
+};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::sync::Mutex;
 use holdfast_base::url::UrlParts;
@@ -195,7 +197,7 @@ impl Kms for Transit {
     }
 
     /// A proxy may refuse this path, so only an outage is an error.
-    fn cluster_id(&self) -> BoxFuture<'_, Result<Option<String>, KmsError>> {
+    fn target(&self) -> BoxFuture<'_, Result<TargetCluster, KmsError>> {
         Box::pin(async move {
             let answer = self.http.send(Request::get(format!("{}/v1/sys/seal-status", self.options.address))).await?;
             let status: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
@@ -204,7 +206,10 @@ impl Kms for Transit {
             }
             match status["sealed"] == true {
                 true => Err(KmsError::transient(format!("{} is sealed", self.options.address))),
-                false => Ok(status["cluster_id"].as_str().map(String::from)),
+                false => Ok(TargetCluster {
+                    id: status["cluster_id"].as_str().map(String::from),
+                    is_sealed_by_transit: status["type"] == "transit",
+                }),
             }
         })
     }

@@ -1,18 +1,19 @@
-//! Checks on an unsealed node whether its seals can still unseal it, and whether the encrypted copies of the seal key
-//! match the configuration.
+//! Checks on an unsealed node whether its seals can still unseal it, and renews their credentials.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use super::change::continue_migration;
+use super::key_copies::rewrap_rotated_keys;
+use super::{CheckSchedule, Seal, lock};
 use crate::Node;
-use crate::seal::auto::AutoSeal;
-use crate::seal::kms::{self, KmsError, RetryClass};
-use crate::unseal::auto_unseal::agreement::{SealParts, check_agreement, parts_of};
-use crate::unseal::auto_unseal::key_copies::{check_independent, update_key_copies};
-use crate::unseal::auto_unseal::{CheckSchedule, Seal, lock};
+use crate::seal::auto::{AutoSeal, SealKeyCopy};
+use crate::seal::kms::{self, Kms, KmsError, RetryClass};
 use crate::unseal::local_access::lacks_recovery_keys;
-use holdfast_backend::logical::Result;
+use holdfast_base::records::plain::SealConfig;
 use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{LogThrottle, Metric};
+use holdfast_config::SealKind;
 
 /// Time between two tests whether a check is due, because there is no notification when the node becomes active.
 const LOOK: Duration = Duration::from_millis(500);
@@ -20,8 +21,8 @@ const LOOK: Duration = Duration::from_millis(500);
 /// Time between two checks if the configuration turns them off.
 const CHECK_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Time until the copies of the seal key are checked again, after they were changed or could not be.
-const KEEP: Duration = Duration::from_secs(5);
+/// Time until a failed change of the seal is tried again.
+const RETRY: Duration = Duration::from_secs(5);
 
 /// Time between two tests whether the cluster has a KMS, on a node without one in its configuration.
 const IDLE: Duration = Duration::from_secs(5);
@@ -30,7 +31,7 @@ const IDLE: Duration = Duration::from_secs(5);
 const TEND_MIN: Duration = Duration::from_secs(5);
 
 const LOST_KEY: &str =
-    ". Restore the right key. If it is lost, write to sys/rotate/root while a node is still unsealed";
+    ". Restore the right key. If it is lost, run `operator change-seal` while a node is still unsealed";
 
 /// Schedule of the checks.
 #[derive(Default)]
@@ -39,178 +40,187 @@ struct CheckTimer {
     next: Duration,
     /// Term in which this node was active at the last check.
     term: Option<u64>,
-    /// The cluster's seal at the last check.
-    parts: SealParts,
-    /// Limits the log lines about copies of the seal key.
     throttle: LogThrottle,
 }
 
+/// The results of a check, with the stanzas and the record that they hold for.
+pub(super) struct LastCheck {
+    seals: Arc<Vec<Seal>>,
+    config: SealConfig,
+    results: Vec<(Seal, SealCheck)>,
+}
+
 /// Result of the check of one seal.
-#[derive(Default)]
-struct SealCheckResult {
-    /// Id or version of the present KMS key; see [`SealHealth`].
-    key_id: String,
-    /// Whether the copy of the seal key can no longer be decrypted; see [`SealHealth`].
-    is_stale: bool,
-    failure: Option<KmsError>,
+#[derive(Clone, Default)]
+pub(super) struct SealCheck {
+    pub copy: CopyState,
+    /// Whether the key has a newer version than the one that has encrypted the copy.
+    pub is_rotated: bool,
+    pub failure: Option<KmsError>,
+}
+
+/// State of a seal's copy of the seal key.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum CopyState {
+    #[default]
+    Unknown,
+    /// The key of the stanza has decrypted it.
+    Opens,
+    /// The key of the stanza has no copy.
+    Missing,
+    /// The KMS refuses it, for example because its key was replaced under the same name.
+    Unreadable,
 }
 
 impl Node {
     /// Checks the seals while the node is unsealed, until it stops.
     pub async fn watch_seals(self) {
-        let (mut checks, mut next_renewal) = (CheckTimer::default(), Duration::ZERO);
+        let (mut timer, mut next_renewal) = (CheckTimer::default(), Duration::ZERO);
         loop {
-            // Most clusters have no KMS, so they are checked less often.
-            let has_none = self.seals.all_seals().is_empty() && !self.has_auto_seal().await.unwrap_or(false);
-            let is_idle = has_none && self.seals.mismatch_since().is_none();
-            let pause = if is_idle { IDLE } else { LOOK };
-            if !is_idle && self.cached_secrets().is_some() {
-                report_missing_recovery_keys(&self).await;
-                check_when_due(&self, &mut checks).await;
-            } else {
-                checks = CheckTimer::default();
-                self.metrics.clear(Metric::RecoveryKeysMissing);
-                if self.runtime.clock.boot() >= next_renewal {
-                    next_renewal = self.runtime.clock.boot() + renew_credentials(&self).await;
+            if self.runtime.clock.boot() >= next_renewal {
+                next_renewal = self.runtime.clock.boot() + renew_credentials(&self).await;
+            }
+            let config = self.seal_config().await.ok().flatten();
+            match config.filter(|_| self.cached_secrets().is_some()) {
+                Some(config) => check_when_due(&self, &config, &mut timer).await,
+                None => {
+                    *lock(&self.seals.last_check) = None;
+                    self.metrics.clear(Metric::RecoveryKeysMissing);
                 }
             }
+            let pause = if self.seals.all_seals().is_empty() { IDLE } else { LOOK };
             if tokio::time::timeout(pause, self.seals.changed.notified()).await.is_ok() {
-                (checks.next, next_renewal) = (Duration::ZERO, Duration::ZERO);
+                (timer.next, next_renewal) = (Duration::ZERO, Duration::ZERO);
             }
         }
     }
 }
 
-/// Keeps the credentials of a sealed node valid, which it needs for its unseal. Returns the time until the next renewal.
+/// Keeps the credentials valid, also on a sealed node. Returns the time until the next renewal.
 async fn renew_credentials(node: &Node) -> Duration {
     let mut pause = CHECK_MAX;
     for seal in node.seals.all_seals().iter() {
         let Some(service) = &seal.kms else { continue };
-        pause = pause.min(match tokio::time::timeout(seal.checks.timeout, service.tend()).await {
-            Ok(Ok(again)) => again.unwrap_or(CHECK_MAX),
-            _ => TEND_MIN,
-        });
+        let renewed = seal.within_timeout(service.tend()).await;
+        if let Err(error) = &renewed {
+            node.metrics.report_dependency_failure(Part::Kms, &seal.name, error);
+        }
+        pause = pause.min(renewed.map_or(TEND_MIN, |again| again.unwrap_or(CHECK_MAX)));
     }
     pause.max(TEND_MIN)
 }
 
-async fn report_missing_recovery_keys(node: &Node) {
-    if let Ok(Some(config)) = node.seal_config().await {
-        node.metrics.set_flag(Metric::RecoveryKeysMissing, lacks_recovery_keys(&config));
-    }
+/// Returns the results of the last check, unless the stanzas or the cluster's seal have changed since.
+pub(super) fn current_checks(node: &Node, config: &SealConfig) -> Option<Vec<(Seal, SealCheck)>> {
+    let (seals, last) = (node.seals.all_seals(), lock(&node.seals.last_check));
+    let is_current = |last: &&LastCheck| Arc::ptr_eq(&last.seals, &seals) && last.config == *config;
+    last.as_ref().filter(is_current).filter(|_| node.cached_secrets().is_some()).map(|last| last.results.clone())
 }
 
-async fn check_when_due(node: &Node, checks: &mut CheckTimer) {
-    let (now, term) = (node.runtime.clock.boot(), node.active_term());
-    let Ok(auto) = load_auto_seal(node).await else { return };
-    let parts = parts_of(auto.as_ref());
-    if now < checks.next && (term.is_none() || term == checks.term) && parts == checks.parts {
+/// Returns whether all seals work, and one of them can unseal a cluster that needs a KMS.
+pub(super) fn are_healthy(results: &[(Seal, SealCheck)], is_auto: bool) -> bool {
+    let opens = results.iter().any(|(_, check)| check.copy == CopyState::Opens);
+    results.iter().all(|(_, check)| check.failure.is_none()) && (opens || !is_auto)
+}
+
+async fn check_when_due(node: &Node, config: &SealConfig, timer: &mut CheckTimer) {
+    let (now, term, seals) = (node.runtime.clock.boot(), node.active_term(), node.seals.all_seals());
+    if now < timer.next && (term.is_none() || term == timer.term) && current_checks(node, config).is_some() {
         return;
     }
-    (checks.term, checks.parts) = (term, parts);
-    // The migration is complete, so the recovery key for it is no longer needed on any node.
-    if matches!(node.migration().await, Ok(None)) {
-        *lock(&node.seals.to_shares) = None;
-    }
-    checks.next = now + check_seals(node, auto.as_ref()).await;
-    let Some(term) = term.filter(|_| !node.seals.is_superseded()) else { return };
-    let again = match update_key_copies(node, term).await {
-        Ok(has_changed) => has_changed,
-        Err(error) => {
-            let text = error.to_string();
-            if checks.throttle.allows(&node.runtime.clock, &text) {
-                tracing::warn!("seal: could not update the encrypted copies of the seal key, will retry: {text}");
-            }
-            true
+    let Ok(auto) = AutoSeal::from_config(config) else { return };
+    let (mut results, mut pause) = (Vec::new(), CHECK_MAX);
+    for seal in seals.iter() {
+        let check = check_seal(node, seal, config, auto.as_ref()).await;
+        if let CheckSchedule { working: Some(working), failing, .. } = seal.checks {
+            pause = pause.min(if check.failure.is_some() { failing } else { working });
         }
+        report(node, seal, &check);
+        results.push((seal.clone(), check));
+    }
+    let is_healthy = are_healthy(&results, auto.is_some());
+    if !is_healthy && node.seals.failing_seals().is_empty() {
+        tracing::warn!("seal: no stanza of this node names the cluster's seal, so its next unseal may fail");
+    }
+    match seals.is_empty() && auto.is_none() {
+        true => node.metrics.clear(Metric::SealsHealthy),
+        false => node.metrics.set_flag(Metric::SealsHealthy, is_healthy),
+    }
+    if auto.is_some() {
+        node.metrics.set_flag(Metric::RecoveryKeysMissing, lacks_recovery_keys(config));
+    }
+    *lock(&node.seals.last_check) = Some(LastCheck { seals, config: config.clone(), results: results.clone() });
+    (timer.term, timer.next) = (term, now + pause);
+    let changed = match (node.seals.migration_key(), term.zip(auto)) {
+        (Some(key), _) => continue_migration(node, config, &key).await,
+        (None, Some((term, auto))) => rewrap_rotated_keys(node, term, config, auto, &results).await,
+        (None, None) => Ok(()),
     };
-    if again {
-        checks.next = checks.next.min(node.runtime.clock.boot() + KEEP);
+    if let Err(error) = changed.map_err(|error| error.to_string()) {
+        if timer.throttle.allows(&node.runtime.clock, &error) {
+            tracing::warn!("seal: could not update the encrypted copies of the seal key, will retry: {error}");
+        }
+        timer.next = timer.next.min(node.runtime.clock.boot() + RETRY);
     }
 }
 
-async fn load_auto_seal(node: &Node) -> Result<Option<AutoSeal>> {
-    Ok(node.seal_config().await?.as_ref().map(AutoSeal::from_config).transpose()?.flatten())
-}
-
-/// Checks whether each seal could unseal this cluster now, so that a fault is known before the next restart. Returns
-/// the time until the next check.
-async fn check_seals(node: &Node, auto: Option<&AutoSeal>) -> Duration {
-    let mut pause = CHECK_MAX;
-    for seal in node.seals.all_seals().iter().filter(|seal| seal.kms.is_some()) {
-        let CheckSchedule { working, failing, timeout } = seal.checks;
-        // Only a renewal that succeeds tells how long the credential lasts.
-        let mut renew_in = Some(TEND_MIN);
-        let checked = tokio::time::timeout(timeout, check_seal(node, seal, auto, &mut renew_in)).await;
-        let SealCheckResult { key_id, is_stale, failure } = checked.unwrap_or_else(|_| {
-            let text = format!("the check took longer than {timeout:?}");
-            SealCheckResult { failure: Some(KmsError { remedy: RetryClass::Wait, text }), ..SealCheckResult::default() }
-        });
-        {
-            let mut health = lock(&node.seals.health);
-            let known = health.entry(seal.name.clone()).or_default();
-            (known.key_id, known.is_stale) = (key_id, is_stale);
-        }
-        pause = pause.min(renew_in.map_or(CHECK_MAX, |again| again.max(TEND_MIN)));
-        if let Some(working) = working {
-            pause = pause.min(if failure.is_some() { failing } else { working });
-        }
-        if let Some(error) = &failure {
-            node.metrics.report_dependency_failure(Part::Kms, &seal.name, error);
-        }
-        match (node.seals.record_check(&node.runtime.clock, &seal.name, failure.clone()), failure) {
-            (true, None) => tracing::info!(seal = seal.name, "seal: works again"),
-            (true, Some(error)) => {
-                let (seal, remedy) = (&seal.name, error.remedy.name());
-                let advice = if is_stale { LOST_KEY } else { "" };
-                tracing::warn!(seal, remedy, "seal: the next unseal by this KMS would fail: {error}{advice}");
-            }
-            (false, _) => {}
-        }
+fn report(node: &Node, seal: &Seal, check: &SealCheck) {
+    if let Some(error) = &check.failure {
+        node.metrics.report_dependency_failure(Part::Kms, &seal.name, error);
     }
-    check_agreement(node, auto).await;
-    node.metrics.set_flag(Metric::SealsHealthy, node.seals.are_healthy());
-    pause
+    match (node.seals.record_check(&node.runtime.clock, &seal.name, check.failure.clone()), &check.failure) {
+        (true, None) => tracing::info!(seal = seal.name, "seal: works again"),
+        (true, Some(error)) => {
+            let (seal, remedy) = (&seal.name, error.remedy.name());
+            let advice = if check.copy == CopyState::Unreadable { LOST_KEY } else { "" };
+            tracing::warn!(seal, remedy, "seal: the next unseal by this KMS would fail: {error}{advice}");
+        }
+        (false, _) => {}
+    }
 }
 
-async fn check_seal(
+/// Checks whether a seal could unseal a cluster with this record, so that a fault is known before the next restart.
+pub(super) async fn check_seal(node: &Node, seal: &Seal, config: &SealConfig, auto: Option<&AutoSeal>) -> SealCheck {
+    let own = auto.and_then(|auto| Some((auto, seal.own_copy(auto)?)));
+    let Some(service) = &seal.kms else {
+        let is_rotated = own.is_some_and(|(_, copy)| copy.key_id != hex::encode(config.check_key));
+        let opens = auto.is_none() || own.is_some() && !is_rotated;
+        return SealCheck {
+            copy: if opens { CopyState::Opens } else { CopyState::Missing },
+            is_rotated,
+            failure: None,
+        };
+    };
+    let checked = seal.within_timeout(check_kms(node, seal, &**service, own)).await;
+    checked.unwrap_or_else(|error| SealCheck { failure: Some(error), ..SealCheck::default() })
+}
+
+async fn check_kms(
     node: &Node,
     seal: &Seal,
-    auto: Option<&AutoSeal>,
-    renew_in: &mut Option<Duration>,
-) -> SealCheckResult {
-    let mut checked = SealCheckResult::default();
-    let Some(service) = &seal.kms else { return checked };
-    match service.tend().await {
-        Ok(again) => *renew_in = again,
-        Err(error) => checked.failure = Some(error),
-    }
+    service: &dyn Kms,
+    own: Option<(&AutoSeal, &SealKeyCopy)>,
+) -> Result<SealCheck, KmsError> {
+    let mut check = SealCheck { copy: CopyState::Missing, ..SealCheck::default() };
     // A disabled seal need not encrypt any more.
+    let mut newest = None;
     if !seal.disabled {
-        let probe = async {
-            check_independent(node, seal).await?;
-            kms::probe(&**service, &node.runtime.entropy).await
-        };
-        match probe.await {
-            Ok(key_id) => checked.key_id = key_id,
-            Err(error) => return SealCheckResult { failure: Some(error), ..checked },
-        }
+        seal.require_other_cluster(node).await?;
+        newest = Some(kms::probe(service, &node.runtime.entropy).await?);
     }
-    let own = auto.and_then(|auto| {
-        let copy = auto.copies.iter().find(|copy| seal.has_encrypted(copy))?;
-        Some((auto, copy))
-    });
-    let Some((auto, copy)) = own else { return checked };
-    let opened = match service.unwrap(&copy.wrapped()).await {
-        Ok(plain) => auto
-            .verify_seal_key(&plain)
-            .map(drop)
-            .map_err(|_| KmsError::configuration("its encrypted copy is not the seal key of this cluster")),
-        Err(error) => Err(error),
-    };
-    if let Err(error) = opened {
-        checked.is_stale = error.remedy != RetryClass::Wait;
-        checked.failure = Some(error);
+    let Some((auto, copy)) = own else { return Ok(check) };
+    let is_newest = newest.is_none_or(|newest| newest == copy.key_id);
+    if !is_newest && let Err(error) = service.check_offered_key(&copy.key_id).await {
+        // The stanza names another key, not only another version.
+        return if error.remedy == RetryClass::Configuration { Ok(check) } else { Err(error) };
     }
-    checked
+    let foreign = |_| KmsError::configuration("its encrypted copy is not the seal key of this cluster");
+    match service.unwrap(&copy.wrapped()).await.and_then(|plain| auto.verify_seal_key(&plain).map_err(foreign)) {
+        // A KMS keeps its versions, but a static stanza loses its previous key with the next edit.
+        Ok(_) if !is_newest && seal.kind == SealKind::Static => check.is_rotated = true,
+        Ok(_) => (check.copy, check.is_rotated) = (CopyState::Opens, !is_newest),
+        Err(error) if error.remedy == RetryClass::Wait => return Err(error),
+        Err(error) => (check.copy, check.failure) = (CopyState::Unreadable, Some(error)),
+    }
+    Ok(check)
 }

@@ -121,7 +121,7 @@ pub(crate) async fn required_operator_action(node: &Node, config: &SealConfig) -
     if pending_seal(node).await?.is_some() {
         return Ok(Some("an operator sealed this node, which waits for a quorum to seal the others"));
     }
-    if node.seals.migration(config)? == Some(Migration::ToShares) && lock(&node.seals.to_shares).is_none() {
+    if node.seals.migration(config)? == Some(Migration::ToShares) && node.seals.migration_key().is_none() {
         return Ok(Some(
             "the configuration disables the KMS: enter the recovery keys (operator unseal -migrate), which then become \
              unseal keys",
@@ -183,7 +183,7 @@ pub(crate) async fn unwrap_with_any_kms(node: &Node, auto: &AutoSeal) -> Result<
             node.seals.record_check(&node.runtime.clock, &seal.name, failed);
         }
     }
-    node.metrics.set_flag(Metric::SealsHealthy, node.seals.are_healthy());
+    node.metrics.set_flag(Metric::SealsHealthy, false);
     if failures.is_empty() {
         let names: Vec<String> = auto.copies.iter().map(|copy| format!("{:?} ({})", copy.name, copy.kind)).collect();
         return Err(KmsError::configuration(format!(

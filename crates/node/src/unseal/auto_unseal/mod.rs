@@ -1,11 +1,13 @@
 //! Auto-unseal: the seals in this node's configuration, and their state (protocol.md, section 5). If a KMS does not
 //! answer, the node keeps running, reports why it is sealed, and asks again.
 
-mod agreement;
+pub mod change;
 pub mod checks;
 pub(crate) mod fetch_key;
-pub mod key_copies;
+mod key_copies;
+pub(crate) mod members;
 pub(crate) mod startup_seal;
+mod status;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,15 +15,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use crate::Node;
 use crate::seal::auto::{AutoSeal, SealKeyCopy};
 use crate::seal::kms::{Kms, KmsError, RetryClass};
 use crate::seal::{SealError, SealKey};
-use crate::unseal::response_without_envelope;
-use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::plain::SealConfig;
 use holdfast_base::runtime::{Clock, UnixTime};
 use holdfast_base::sync::{Mutex, RwLock};
@@ -76,6 +76,11 @@ impl Seal {
     fn has_encrypted(&self, copy: &SealKeyCopy) -> bool {
         self.may_decrypt(copy) && (self.kms.is_none() || copy.name == self.copy_name())
     }
+
+    /// Returns its copy of the seal key. A later copy with the same name is of a former key, and waits for its deletion.
+    fn own_copy<'a>(&self, auto: &'a AutoSeal) -> Option<&'a SealKeyCopy> {
+        auto.copies.iter().find(|copy| self.has_encrypted(copy))
+    }
 }
 
 /// Decrypts a seal key that an untrusted server has sent.
@@ -109,16 +114,19 @@ pub async fn decrypt_offered_key(seals: &[Seal], auto: &AutoSeal) -> Result<Seal
 pub struct ConfiguredSeals {
     /// Seals in the configuration, in the order in which they are asked.
     configured: RwLock<Arc<Vec<Seal>>>,
-    health: Mutex<BTreeMap<String, SealHealth>>,
-    agreement: Mutex<agreement::Agreement>,
+    /// For each seal whose last call has failed, the time of its first failure, and the error.
+    failures: Mutex<BTreeMap<String, (UnixTime, KmsError)>>,
+    last_check: Mutex<Option<checks::LastCheck>>,
+    /// Whether the last reload has failed, so that the files may name other seals.
+    is_outdated: AtomicBool,
     /// Reason why the node is still sealed, in a cluster with a KMS.
     sealed_reason: Mutex<Option<SealedReason>>,
     /// Whether an operator has sealed only this node. It then waits for recovery shares or a restart.
     is_suspended: AtomicBool,
     /// Key from the recovery shares, until it is used.
     recovery: Mutex<Option<Arc<SealKey>>>,
-    /// Key from recovery shares that were entered to change from a KMS to shares. It is used when this node is active.
-    to_shares: Mutex<Option<Arc<SealKey>>>,
+    /// Key from shares that were entered for a migration, until the active node has stored the migration.
+    migration_key: Mutex<Option<Arc<SealKey>>>,
     /// Whether the next shares are for a migration of the seal.
     migrates: AtomicBool,
     /// Reason why the last shares were rejected, until the client that entered them has read it.
@@ -130,17 +138,6 @@ pub struct ConfiguredSeals {
     changed: Notify,
     /// Wakes the driver of the seal, so that it asks the KMS again without a pause.
     retry: Notify,
-}
-
-/// Result of the last check of a seal.
-#[derive(Clone, Default)]
-struct SealHealth {
-    /// Id or version of the present KMS key; empty if the seal does not encrypt.
-    key_id: String,
-    /// Whether its copy of the seal key can no longer be decrypted, because the KMS key was replaced or deleted.
-    is_stale: bool,
-    /// Time of the first failure, and the error.
-    failure: Option<(UnixTime, KmsError)>,
 }
 
 /// Reason why a node with a KMS is still sealed.
@@ -161,7 +158,7 @@ impl fmt::Display for SealedReason {
     }
 }
 
-/// A change of the seal that the configuration asks for and that is not complete.
+/// A change between shares and a KMS that the configuration prepares. Only an operator's request carries it out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Migration {
     /// Migration from unseal shares to a KMS.
@@ -193,17 +190,26 @@ impl ConfiguredSeals {
         self.is_suspended.store(true, Ordering::SeqCst);
     }
 
-    /// Sets that the next shares are for a migration of the seal.
-    pub(crate) fn expect_migration(&self) {
-        self.migrates.store(true, Ordering::SeqCst);
-        self.accept_present_seal();
+    /// Sets whether the next shares are for a migration of the seal.
+    pub(crate) fn expect_migration(&self, migrates: bool) {
+        self.migrates.store(migrates, Ordering::SeqCst);
+    }
+
+    /// Keeps the key from valid shares, if they were entered for a migration.
+    pub(crate) fn offer_migration_key(&self, key: &Arc<SealKey>) {
+        if self.migrates.swap(false, Ordering::SeqCst) {
+            *lock(&self.migration_key) = Some(Arc::clone(key));
+            self.wake();
+        }
+    }
+
+    pub(crate) fn migration_key(&self) -> Option<Arc<SealKey>> {
+        lock(&self.migration_key).clone()
     }
 
     /// Stores the key from valid recovery shares.
     pub(crate) fn set_recovery_key(&self, key: Arc<SealKey>) {
-        if self.migrates.swap(false, Ordering::SeqCst) {
-            *lock(&self.to_shares) = Some(Arc::clone(&key));
-        }
+        self.offer_migration_key(&key);
         *lock(&self.sealed_reason) = None;
         *lock(&self.recovery) = Some(key);
         self.is_suspended.store(false, Ordering::SeqCst);
@@ -230,35 +236,35 @@ impl ConfiguredSeals {
     /// Deletes all keys from shares, because the node is sealed.
     pub(crate) fn clear_share_keys(&self) {
         self.clear_recovery_key();
-        *lock(&self.to_shares) = None;
+        *lock(&self.migration_key) = None;
         self.wake();
     }
 
-    /// Stores the key from recovery shares that will be the unseal key of the cluster.
-    pub(crate) fn set_migration_key(&self, key: Arc<SealKey>) {
-        *lock(&self.to_shares) = Some(key);
-        self.wake();
-    }
-
-    /// Stores the result of a check. Returns whether it differs from the last one.
+    /// Stores the result of a call. Returns whether it differs from the last one.
     fn record_check(&self, clock: &Clock, name: &str, failure: Option<KmsError>) -> bool {
-        let mut health = lock(&self.health);
-        let known = &mut health.entry(name.to_string()).or_default().failure;
-        let before = known.take();
+        let mut failures = lock(&self.failures);
+        let before = failures.remove(name);
         let is_new = before.as_ref().map(|(_, error)| error) != failure.as_ref();
         let since = before.map_or_else(|| clock.now(), |(since, _)| since);
-        *known = failure.map(|error| (since, error));
+        failures.extend(failure.map(|error| (name.to_string(), (since, error))));
         is_new
     }
 
     /// Returns the seals whose last call has failed, by name.
     pub fn failing_seals(&self) -> BTreeMap<String, RetryClass> {
-        let health = lock(&self.health);
-        health.iter().filter_map(|(name, seal)| Some((name.clone(), seal.failure.as_ref()?.1.remedy))).collect()
+        lock(&self.failures).iter().map(|(name, (_, error))| (name.clone(), error.remedy)).collect()
     }
 
-    fn are_healthy(&self) -> bool {
-        self.mismatch_since().is_none() && lock(&self.health).values().all(|health| health.failure.is_none())
+    /// Notes that the configuration could not be reloaded. The status is unverified until a reload succeeds.
+    pub fn record_failed_reload(&self) {
+        self.is_outdated.store(true, Ordering::SeqCst);
+    }
+
+    fn require_current(&self) -> Result<(), KmsError> {
+        match self.is_outdated.load(Ordering::SeqCst) {
+            true => Err(KmsError::configuration("the last reload has failed: see the log, and reload again")),
+            false => Ok(()),
+        }
     }
 
     /// Starts the next check or request at once, after a change of the configuration, the seal or the shares.
@@ -301,6 +307,12 @@ impl ConfiguredSeals {
         self.all_seals().iter().any(|seal| seal.kms.is_some())
     }
 
+    /// Returns whether shares can start a migration: between shares and a KMS, or away from a disabled KMS.
+    pub(crate) fn is_ready_to_migrate(&self, config: &SealConfig) -> Result<bool, SealError> {
+        let has_disabled_kms = self.all_seals().iter().any(|seal| seal.disabled && seal.kms.is_some());
+        Ok(self.migration(config)?.is_some() || has_disabled_kms && AutoSeal::from_config(config)?.is_some())
+    }
+
     fn migration(&self, config: &SealConfig) -> Result<Option<Migration>, SealError> {
         let (is_auto, is_wanted) = (AutoSeal::from_config(config)?.is_some(), !self.enabled().is_empty());
         Ok(match (is_auto, is_wanted) {
@@ -313,12 +325,13 @@ impl ConfiguredSeals {
 }
 
 impl Node {
-    /// Sets the seals from the configuration, at the start or after a reload.
+    /// Sets the seals from the configuration, at the start or after a reload. The cluster's seal stays as it is.
     pub fn set_seals(&self, mut seals: Vec<(u32, Seal)>) {
         seals.sort_by_key(|(priority, seal)| (seal.disabled, *priority));
         let seals: Vec<Seal> = seals.into_iter().map(|(_, seal)| seal).collect();
         *self.seals.configured.write() = Arc::new(seals);
-        lock(&self.seals.health).clear();
+        lock(&self.seals.failures).clear();
+        self.seals.is_outdated.store(false, Ordering::SeqCst);
         self.seals.wake();
     }
 
@@ -336,73 +349,6 @@ impl Node {
             Some(config) => Ok(self.seals.migration(&config)?),
             None => Ok(None),
         }
-    }
-
-    /// Returns fields of `sys/seal-status`: the type of the seal, and whether a migration is running.
-    pub(crate) fn seal_status_fields(&self, config: Option<&SealConfig>) -> Result<(String, bool)> {
-        let migration = config.map(|config| self.seals.migration(config)).transpose()?.flatten();
-        let first = self.seals.enabled().first().map(|seal| seal.kind.name().to_string());
-        let kind = match (migration, config) {
-            // Until a migration to shares is stored, the node needs the KMS at its next start.
-            (None | Some(Migration::ToShares), Some(config)) => config.kind.clone(),
-            _ => first.unwrap_or_else(|| SealKind::Shamir.name().to_string()),
-        };
-        Ok((kind, migration.is_some()))
-    }
-
-    /// Adds to `sys/seal-status` why a node with a KMS is sealed.
-    pub(crate) fn add_sealed_reason(&self, status: &mut Value) {
-        if let Some(waits) = &*lock(&self.seals.sealed_reason) {
-            status["unseal_error"] = json!(waits.error.text);
-            status["unseal_remedy"] = json!(waits.error.remedy.name());
-            if let Some(next) = waits.next {
-                status["unseal_next_try"] = json!(next.rfc3339());
-            }
-            // Other clients do not know these fields, but print warnings.
-            status["warnings"] = json!([format!("this node {waits}")]);
-        }
-    }
-
-    /// Serves `sys/seal-backend-status`.
-    pub async fn seal_backend_status(&self) -> Result<Response> {
-        let config = self.seal_config().await?;
-        let copies = match &config {
-            Some(config) => AutoSeal::from_config(config)?.map(|auto| auto.copies).unwrap_or_default(),
-            None => Vec::new(),
-        };
-        let (configured, health) = (self.seals.all_seals(), lock(&self.seals.health).clone());
-        let since = |seal: &Seal| Some(health.get(&seal.name)?.failure.as_ref()?.0);
-        let backends: Vec<Value> = configured
-            .iter()
-            .map(|seal| {
-                let failing = since(seal);
-                let copy = copies.iter().find(|copy| seal.has_encrypted(copy));
-                let mut backend = json!({
-                    "name": seal.name,
-                    "type": seal.kind.name(),
-                    "configured": true,
-                    "disabled": seal.disabled,
-                    "healthy": failing.is_none(),
-                    "wrapped": copy.is_some(),
-                    "key_id": copy.map_or("", |copy| copy.key_id.as_str()),
-                });
-                if let Some(since) = failing {
-                    backend["unhealthy_since"] = json!(since.rfc3339());
-                }
-                backend
-            })
-            .collect();
-        let is_wrapped = |seal: &Seal| seal.disabled || copies.iter().any(|copy| seal.has_encrypted(copy));
-        let first_failure = configured.iter().filter_map(since).chain(self.seals.mismatch_since()).min();
-        let mut status = json!({
-            "healthy": first_failure.is_none(),
-            "fully_wrapped": configured.iter().all(is_wrapped) && (copies.is_empty() || !configured.is_empty()),
-            "backends": backends,
-        });
-        if let Some(since) = first_failure {
-            status["unhealthy_since"] = json!(since.rfc3339());
-        }
-        Ok(response_without_envelope(status))
     }
 }
 

@@ -9,6 +9,7 @@ use zeroize::Zeroizing;
 use super::*;
 use crate::seal::kms::{Kms, KmsError, WrappedKey};
 use crate::testing::{self, request};
+use crate::unseal::auto_unseal::change::SealRequest;
 use crate::unseal::auto_unseal::fetch_key::unwrap_with_any_kms;
 use crate::unseal::auto_unseal::{CheckSchedule, Seal};
 use crate::unseal::propose_seal;
@@ -16,7 +17,7 @@ use crate::unseal::state::WaitReason;
 use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::runtime::{Offload, Runtime};
 use holdfast_config::SealKind;
-use holdfast_raft::testing::{PATIENCE, setup_at, wait_until};
+use holdfast_raft::testing::{setup_at, wait_until};
 use holdfast_raft::transport::testing::TestNet;
 
 /// A KMS that does not encrypt, and records the key id of each request to decrypt.
@@ -237,16 +238,11 @@ async fn added_seals_get_copies_of_the_seal_key_and_the_first_seal_keeps_its_cop
     let before = config_of(&node).await;
     let (first, second) = (seal("first", Arc::default()), seal("second", Arc::default()));
     node.set_seals(vec![(1, first), (2, second), (3, shares_as_seal())]);
-    tokio::spawn(node.clone().watch_seals());
-    let changed = async {
-        while config_of(&node).await.wrapped_root_key == before.wrapped_root_key {
-            tokio::time::sleep(limits::ACTIVE_POLL).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, changed).await.expect("the copies are updated");
+    assert_eq!(node.change_seal(node.active_term().unwrap(), SealRequest::Checked).await.unwrap(), None);
 
     let auto = AutoSeal::from_config(&config_of(&node).await).unwrap().unwrap();
     let names: Vec<&str> = auto.copies.iter().map(|copy| copy.name.as_str()).collect();
     assert_eq!(names, ["first", "second", "shamir"]);
+    assert_eq!(auto.copies[0], AutoSeal::from_config(&before).unwrap().unwrap().copies[0]);
     assert!(auto.open_by_shares(&recovery).is_some());
 }
