@@ -71,10 +71,15 @@ impl Driver {
         let [attempt, update] = ["attempt", "update"].map(|it| format!("{path}/{it}"));
         let _ = self.call_as(caller, node, Method::DELETE, &attempt, None).await;
         let begun = self.call_as(caller, node, Method::POST, &attempt, Some(json!({}))).await;
-        let begun = begun.map(|answer| answer.body).unwrap_or_default();
+        let mut begun = begun.map(|answer| answer.body).unwrap_or_default();
+        if begun["nonce"].is_null() {
+            // An attempt with a valid share may be left, which only its holders can complete.
+            begun = json_body(self.call_as(caller, node, Method::GET, &attempt, None).await);
+        }
         let last = self.submit_shares(node, &update, &self.keys.shares, &begun["nonce"]).await;
         let encoded = last.as_ref().and_then(|answer| answer.body["encoded_token"].as_str());
-        let token = encoded.zip(begun["otp"].as_str()).and_then(|(token, otp)| decode_token(token, otp));
+        let otp = begun["otp"].as_str().filter(|otp| !otp.is_empty());
+        let token = encoded.zip(otp).and_then(|(token, otp)| decode_token(token, otp));
         self.operator.secrets.extend(token.clone());
         token.ok_or_else(|| format!("{begun}, {last:?}"))
     }

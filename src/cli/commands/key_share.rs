@@ -22,7 +22,13 @@ pub(super) fn read_share_and_nonce(
         Some(key) => (key.to_string(), nonce.to_string()),
         // On a terminal the user does not have to know the nonce.
         None => {
-            let nonce = attempt.get("nonce").and_then(Value::as_str).unwrap_or_default();
+            let shown = attempt.get("nonce").and_then(Value::as_str).unwrap_or_default();
+            let nonce = if nonce.is_empty() { shown } else { nonce };
+            if nonce.is_empty() {
+                return Err(Failure::local(
+                    "Several attempts were started: specify the nonce of yours via the -nonce flag",
+                ));
+            }
             (prompt_for_share(context, nonce, label)?, nonce.to_string())
         }
     };

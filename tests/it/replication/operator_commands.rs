@@ -6,6 +6,7 @@ use std::path::Path;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use crate::security::unseal_interference::complete_despite_stranger;
 use crate::support::cluster::STATIC_SEAL;
 use crate::support::{Bao, Cluster, ExtraConfig, HttpResponse, Node, assert_contains_all, find_program, poll_until};
 
@@ -155,10 +156,17 @@ fn a_secondary_obeys_only_operation_tokens() {
 
     // The former shares of the secondary no longer count.
     let client = node.bao().with_program(Path::new(OURS));
-    client.run("operator generate-root -dr-token -init").expect_success();
-    client.run(&format!("operator generate-root -dr-token {}", b.shares[0])).expect_success();
-    client.run(&format!("operator generate-root -dr-token {}", b.shares[1])).expect_failure(2);
-    client.run("operator generate-root -dr-token -cancel").expect_success();
+    let otp = client.run("operator generate-root -dr-token -init -format=json").json()["otp"].take();
+    client.run(&format!("operator generate-root -dr-token {}", b.shares[0])).expect_failure(2);
+    client
+        .run(&format!("operator generate-root -dr-token -cancel -otp={}", otp.as_str().expect("a password")))
+        .expect_success();
+    complete_despite_stranger(node, ATTEMPT, &ATTEMPT.replace("attempt", "update"), &a.shares);
+    // An operation token cancels the attempts of others.
+    let token = operation_token(&client, &a.shares[..2], false);
+    node.http("PUT", ATTEMPT, "", &json!({})).ok();
+    assert_eq!(node.http("DELETE", ATTEMPT, &token, &Value::Null).status, 204);
+    assert_eq!(node.get(ATTEMPT, "").ok()["started"], false);
 
     let (deleted, kept) =
         (operation_token(&client, &a.shares[..2], false), operation_token(&client, &a.shares[1..], false));

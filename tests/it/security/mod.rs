@@ -19,7 +19,7 @@ mod secret_types;
 mod stale_authorisation;
 mod token_boundaries;
 mod tokens_of_failures;
-mod unseal_interference;
+pub(crate) mod unseal_interference;
 
 use serde_json::{Value, json};
 

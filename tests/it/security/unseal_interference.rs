@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, ExtraConfig, poll_until};
+use crate::support::{Cluster, ExtraConfig, Node, poll_until};
 
 #[test]
 fn clients_without_shares_and_token_cannot_seal_or_unseal() {
@@ -91,7 +91,6 @@ fn a_root_token_attempt_is_protected_and_a_listener_can_disable_it() {
             let answer = node.http("DELETE", &format!("{attempt}{query}"), by, &Value::Null);
             assert!((400..500).contains(&answer.status), "{query}: {} {}", answer.status, answer.text());
         }
-        assert!(node.http("PUT", attempt, by, &json!({})).status == 400, "one at a time");
     }
     let reply = node.get(attempt, "").ok();
     assert_eq!((&reply["nonce"], &reply["otp"], &reply["started"]), (&nonce, &json!(""), &json!(true)));
@@ -169,6 +168,64 @@ fn a_rekey_attempt_is_protected_and_a_listener_can_disable_it() {
     assert_eq!(ask("GET", "sys/seal-status"), 200);
     assert!(node.http("DELETE", "sys/rekey/init", root, &Value::Null).status < 300);
     assert_eq!(node.get("sys/rekey/init", "").ok()["started"], false);
+}
+
+/// Lets a caller without a share do all that he can to an attempt, before and after its first share. Returns the answer to
+/// the last share.
+pub(crate) fn complete_despite_stranger(node: &Node, begin: &str, update: &str, shares: &[String]) -> Value {
+    let wanted = json!({ "secret_shares": 2, "secret_threshold": 2, "require_verification": true });
+    let start = || node.http("PUT", begin, "", &if begin.ends_with("init") { wanted.clone() } else { json!({}) });
+    let give = |share: &str, nonce: &Value| node.http("PUT", update, "", &json!({ "key": share, "nonce": nonce }));
+    let wrong = "ab".repeat(33);
+    let foreign = start().ok()["nonce"].take();
+    assert_eq!(give(&wrong, &foreign).status, 400, "{begin}");
+    let own = start().ok()["nonce"].take();
+    start().ok();
+    // A key holder who takes the nonce from the status must not serve the stranger's attempt.
+    let status = node.get(begin, "").ok();
+    assert_eq!((&status["started"], &status["nonce"]), (&json!(true), &json!("")), "{begin}");
+    assert_eq!(give(&shares[0], &json!("")).status, 400, "{begin}");
+    assert_eq!(node.http("DELETE", begin, "", &Value::Null).status / 100, 4, "{begin}");
+
+    assert_eq!(give(&shares[0], &own).ok()["progress"], 1, "{begin}");
+    assert_eq!(
+        (give(&wrong, &own).status, give(&shares[1], &foreign).status, start().status),
+        (400, 400, 400),
+        "{begin}"
+    );
+    assert_eq!(node.http("DELETE", begin, "", &Value::Null).status / 100, 4, "{begin}");
+    let status = node.get(begin, "").ok();
+    assert_eq!((&status["nonce"], &status["progress"]), (&own, &json!(1)), "{begin}");
+    let done = give(&shares[1], &own).ok();
+    assert_eq!(done["complete"], true, "{begin}");
+    done
+}
+
+#[test]
+fn a_caller_without_a_share_spoils_and_blocks_no_attempt() {
+    let seal = format!("seal \"static\" {{\n current_key_id = \"k\"\n current_key = \"{}\"\n}}", "ab".repeat(32));
+    for (top, kind, family) in [(String::new(), "secret", "rekey"), (seal, "recovery", "rekey-recovery-key")] {
+        let cluster = Cluster::start(1, &ExtraConfig { top, ..ExtraConfig::default() });
+        let (node, wanted) =
+            (&cluster.nodes[0], json!({ format!("{kind}_shares"): 3, format!("{kind}_threshold"): 2 }));
+        let made = node.http("PUT", "sys/init", "", &wanted).ok();
+        let texts = |list: &Value| serde_json::from_value::<Vec<String>>(list.clone()).expect("shares");
+        let shares = texts(&made[if kind == "secret" { "keys" } else { "recovery_keys" }]);
+        for share in shares[..2].iter().filter(|_| kind == "secret") {
+            node.http("PUT", "sys/unseal", "", &json!({ "key": share })).ok();
+        }
+        cluster.active();
+        complete_despite_stranger(node, "sys/generate-root/attempt", "sys/generate-root/update", &shares[1..]);
+        let [begin, update, verify] = ["init", "update", "verify"].map(|step| format!("sys/{family}/{step}"));
+        let made = complete_despite_stranger(node, &begin, &update, &shares);
+        let new = texts(&made["keys"]);
+        let give =
+            |share: &str| node.http("PUT", &verify, "", &json!({ "key": share, "nonce": made["verification_nonce"] }));
+        give(&new[0]).ok();
+        assert_eq!(give(&shares[0]).status, 400);
+        assert_eq!(give(&new[1]).ok()["complete"], true);
+        complete_despite_stranger(node, "sys/generate-root/attempt", "sys/generate-root/update", &new);
+    }
 }
 
 /// Starts an active node with an additional listener that has this line of configuration. Returns the listener's port.

@@ -214,10 +214,10 @@ mod tests {
         let auto = auto.replace_shares(&old, &new, &entropy);
         assert!(auto.open_by_shares(&old).is_none() && auto.open_by_shares(&new).is_some());
         assert_eq!(auto.copies.len(), 2);
-        let stored = SharesKey::decode(&new.shares_key().encode()).expect("readable");
+        let stored = SharesKey::decode(&new.shares_key().encode(7)).expect("readable");
         let copy = SealKeyCopy::by_shares(&key, &stored, &entropy);
         assert!(new.unwrap_key(&copy.blob).is_some_and(|opened| opened.check_key() == key.check_key()));
-        assert!(SharesKey::decode(&new.shares_key().encode()[1..]).is_none());
+        assert!(SharesKey::decode(&new.shares_key().encode(7)[1..]).is_none());
     }
 
     #[test]

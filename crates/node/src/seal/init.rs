@@ -47,8 +47,9 @@ pub fn init(params: ShareParams, name: &str, now: UnixTime, entropy: &Entropy) -
     build_init_result(name, now, entropy, None, |root| {
         let seal_key = SealKey::generate(entropy);
         let config = seal_key.wrap_root(root, params, entropy);
-        let people = Some(seal_key.shares_key());
-        (split_seal_key(&seal_key, params, entropy), config, seal_key, people)
+        let shares = split_seal_key(&seal_key, params, entropy);
+        let people = Some(seal_key.shares_key_for(&shares));
+        (shares, config, seal_key, people)
     })
 }
 
@@ -63,11 +64,9 @@ pub fn init_auto(auto: AutoInitParams, name: &str, now: UnixTime, entropy: &Entr
                 if shares_open {
                     copies.push(SealKeyCopy::by_shares(&key, &people.shares_key(), entropy));
                 }
-                (
-                    RecoveryConfig::from_key(&people, params),
-                    split_seal_key(&people, params, entropy),
-                    Some(people.shares_key()),
-                )
+                let shares = split_seal_key(&people, params, entropy);
+                let shares_key = people.shares_key_for(&shares);
+                (RecoveryConfig::from_key(&people, params), shares, Some(shares_key))
             }
         };
         let config = AutoSeal::new(&key, root, copies, entropy).config(recovery);
@@ -130,7 +129,9 @@ fn build_init_result(
         (schema::key(Kind::ClusterSecret, schema::CLUSTER_KEY), cluster_key.encode()),
         (schema::key(Kind::ClusterSecret, schema::CHALLENGE_KEY), encode(seal_key.challenge_key().danger_expose())),
     ];
-    secret.extend(people.map(|people| (schema::key(Kind::ClusterSecret, schema::SHARES_KEY), people.encode())));
+    // A new cluster begins with the newest version.
+    let people = people.map(|people| people.encode(SharesKey::VERIFIER_VERSION));
+    secret.extend(people.map(|people| (schema::key(Kind::ClusterSecret, schema::SHARES_KEY), people)));
     InitResult { shares, keyring: Arc::new(keyring), record, cluster_key, plain, secret }
 }
 

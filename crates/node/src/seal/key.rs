@@ -9,9 +9,10 @@ use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use super::auto::AutoSeal;
-use super::{SealError, ShareParams};
+use super::{SealError, ShareParams, ShareVerifier};
 use holdfast_base::records::plain::{self, SealConfig};
 use holdfast_base::runtime::Entropy;
+use holdfast_base::secret::Secret;
 use holdfast_raft::barrier::RootKey;
 use holdfast_raft::barrier::cipher::Key;
 use holdfast_raft::grant::SignatureBytes;
@@ -57,7 +58,12 @@ impl SealKey {
 
     /// Returns the key that encrypts other seal keys for the holders of this key's shares.
     pub fn shares_key(&self) -> SharesKey {
-        SharesKey { key: self.derive(COPY), check_key: self.check_key() }
+        SharesKey { key: self.derive(COPY), check_key: self.check_key(), verifier: None }
+    }
+
+    /// Like [`SealKey::shares_key`], with a verifier for these shares of this key.
+    pub(super) fn shares_key_for(&self, shares: &[Secret]) -> SharesKey {
+        SharesKey { verifier: Some(ShareVerifier::new(shares)), ..self.shares_key() }
     }
 
     /// Reverses [`SharesKey::wrap`]. Returns `None` if another key encrypted it.
@@ -165,31 +171,47 @@ impl ChallengeKey {
 /// Encrypts the seal key so that the unseal shares can decrypt it. This key is stored behind the barrier. So the server
 /// can replace the seal key, or add the shares to a KMS, while no operator enters shares. It gives no additional
 /// access: a reader of the barrier can already read everything that it decrypts.
+#[derive(Clone)]
 pub struct SharesKey {
     key: Key,
     /// The check key of the key that the shares form.
     pub check_key: [u8; 32],
+    /// `None` if the shares are of an earlier release or another server, and were not entered since.
+    pub verifier: Option<ShareVerifier>,
 }
 
 impl SharesKey {
+    /// The cluster version from which the record may have a verifier.
+    pub const VERIFIER_VERSION: u32 = 8;
+
     /// Encrypts a seal key.
     pub(super) fn wrap(&self, key: &SealKey, entropy: &Entropy) -> Bytes {
         self.key.encrypt(entropy, COPY, key.danger_expose()).into()
     }
 
     /// Returns the key in the form in which it is stored behind the barrier.
-    pub fn encode(&self) -> Zeroizing<Vec<u8>> {
-        Zeroizing::new([[SHARES_FORMAT].as_slice(), &self.check_key, self.key.danger_expose()].concat())
+    pub fn encode(&self, cluster_version: u32) -> Zeroizing<Vec<u8>> {
+        let verifier = self.verifier.as_ref().filter(|_| cluster_version >= SharesKey::VERIFIER_VERSION);
+        let (format, verifier) = verifier.map_or((SHARES_FORMAT, &[][..]), |it| (VERIFIER_FORMAT, it.as_bytes()));
+        Zeroizing::new([[format].as_slice(), &self.check_key, self.key.danger_expose(), verifier].concat())
     }
 
     /// Reverses [`SharesKey::encode`]. Returns `None` if the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Option<SharesKey> {
-        let (check_key, key) = bytes.strip_prefix(&[SHARES_FORMAT])?.split_first_chunk()?;
-        Some(SharesKey { key: Key::from_slice(key)?, check_key: *check_key })
+        let (format, rest) = bytes.split_first()?;
+        let (check_key, rest) = rest.split_first_chunk()?;
+        let (key, rest) = rest.split_first_chunk::<32>()?;
+        let verifier = match *format {
+            SHARES_FORMAT if rest.is_empty() => None,
+            VERIFIER_FORMAT => Some(ShareVerifier::from_bytes(rest)?),
+            _ => return None,
+        };
+        Some(SharesKey { key: Key::from_slice(key)?, check_key: *check_key, verifier })
     }
 }
 
 const SHARES_FORMAT: u8 = 1;
+const VERIFIER_FORMAT: u8 = 2;
 
 /// Returns the associated data of the encrypted root key.
 fn wrap_context(check_key: &[u8; 32]) -> Vec<u8> {
@@ -228,6 +250,18 @@ mod tests {
         altered[20] ^= 1;
         let altered = SealConfig { wrapped_root_key: altered.into(), ..config };
         assert_eq!(seal.unwrap_root(&altered).err(), Some(SealError::WrongKey));
+    }
+
+    #[test]
+    fn golden_bytes_of_the_shares_key() {
+        let verifier = ShareVerifier::new(&[Secret::new(vec![7; 33])]);
+        let key = SharesKey { key: Key::from_slice(&[4; 32]).unwrap(), check_key: [3; 32], verifier: Some(verifier) };
+        let keys = "03".repeat(32) + &"04".repeat(32);
+        for (version, bytes) in [(7, format!("01{keys}")), (8, format!("02{keys}cc5659dda84a25678f42c601e950e121"))] {
+            assert_eq!(hex::encode(&*key.encode(version)), bytes);
+            let read = SharesKey::decode(&key.encode(version)).unwrap();
+            assert_eq!(read.verifier.map(|verifier| verifier.accepts(&[7; 33])), (version == 8).then_some(true));
+        }
     }
 
     #[test]

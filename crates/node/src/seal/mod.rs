@@ -14,12 +14,14 @@ pub mod pgp;
 pub mod rekey;
 pub mod shamir;
 pub mod unseal;
+mod verifier;
 
 pub use init::{ClusterKey, InitResult, init};
 pub use key::{ChallengeKey, SealKey, SharesKey};
 pub use params::ShareParams;
 pub use rekey::rekey;
 pub use unseal::UnsealProgress;
+pub use verifier::ShareVerifier;
 
 use shamir::ShamirError;
 

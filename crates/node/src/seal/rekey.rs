@@ -59,8 +59,9 @@ pub fn rekey(
     }
     let root: RootKey = key.unwrap_root(present)?;
     let config = new.wrap_root(&root, params, entropy);
-    let seal = NewSeal { config, challenge_key: Some(new.challenge_key()), shares_key: new.shares_key() };
-    Ok(RekeyResult { shares: init::split_seal_key(&new, params, entropy), seal })
+    let shares = init::split_seal_key(&new, params, entropy);
+    let seal = NewSeal { config, challenge_key: Some(new.challenge_key()), shares_key: new.shares_key_for(&shares) };
+    Ok(RekeyResult { shares, seal })
 }
 
 /// Creates the first recovery shares of a cluster that services unseal and that was initialised without any.
@@ -78,8 +79,9 @@ pub fn create_recovery_shares(
 
 fn build_recovery_rekey(auto: &AutoSeal, new: &SealKey, params: ShareParams, entropy: &Entropy) -> RekeyResult {
     let config = auto.config(RecoveryConfig::from_key(new, params));
-    let seal = NewSeal { config, challenge_key: None, shares_key: new.shares_key() };
-    RekeyResult { shares: init::split_seal_key(new, params, entropy), seal }
+    let shares = init::split_seal_key(new, params, entropy);
+    let seal = NewSeal { config, challenge_key: None, shares_key: new.shares_key_for(&shares) };
+    RekeyResult { shares, seal }
 }
 
 #[cfg(test)]

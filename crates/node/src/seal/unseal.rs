@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 
-use super::{SealError, SealKey, shamir};
+use super::{SealError, SealKey, ShareVerifier, SharesKey, shamir};
 use holdfast_base::records::plain::SealConfig;
 use holdfast_base::runtime::Entropy;
 use holdfast_base::secret::Secret;
@@ -44,6 +44,14 @@ impl UnsealProgress {
         }
         self.shares.push(share);
         Ok(())
+    }
+
+    /// Checks a share without adding it.
+    ///
+    /// # Errors
+    /// If the text is no valid share.
+    pub fn verify(text: &str, verifier: &ShareVerifier) -> Result<(), SealError> {
+        if verifier.accepts(decode(text)?.danger_expose()) { Ok(()) } else { Err(SealError::WrongKey) }
     }
 
     pub fn reset(&mut self) {
@@ -85,16 +93,26 @@ impl UnsealProgress {
     /// # Errors
     /// If there are enough shares but they do not unseal. After an error, as after a success, the attempt is over.
     pub fn combine(&mut self, config: &SealConfig) -> Result<Option<SealKey>, SealError> {
+        Ok(self.combine_with_verifier(config)?.map(|(key, _)| key))
+    }
+
+    /// Like [`UnsealProgress::combine`]. Also returns a verifier that accepts the shares which were not entered.
+    ///
+    /// # Errors
+    /// As [`UnsealProgress::combine`].
+    pub fn combine_with_verifier(&mut self, config: &SealConfig) -> Result<Option<(SealKey, SharesKey)>, SealError> {
         if !self.is_complete(config) {
             return Ok(None);
         }
         let shares = std::mem::take(self).shares;
-        let key = match shares.as_slice() {
-            [whole] if config.threshold <= 1 => SealKey::from_slice(whole.danger_expose())?,
-            shares => SealKey::from_slice(shamir::combine(shares)?.danger_expose())?,
+        let is_whole = shares.len() == 1 && config.threshold <= 1;
+        let key = match is_whole {
+            true => SealKey::from_slice(shares[0].danger_expose())?,
+            false => SealKey::from_slice(shamir::combine(&shares)?.danger_expose())?,
         };
         key.verify(config)?;
-        Ok(Some(key))
+        let shares_key = key.shares_key_for(&if is_whole { shares } else { shamir::all_shares(&shares) });
+        Ok(Some((key, shares_key)))
     }
 }
 
@@ -152,6 +170,20 @@ mod tests {
         assert_eq!(progress.count(), 2);
         assert_eq!(add_and_combine(&mut progress, &a.shares[2], &a), Ok(true));
         assert_eq!((progress.count(), progress.nonce()), (0, ""));
+    }
+
+    #[test]
+    fn enough_shares_give_a_verifier_for_all_shares() {
+        for (shares, threshold) in [(1, 1), (2, 2), (5, 3), (255, 7)] {
+            let (own, other) = (cluster(1, shares, threshold), cluster(2, shares, threshold));
+            let mut progress = UnsealProgress::new();
+            own.shares[..threshold.into()]
+                .iter()
+                .for_each(|share| progress.add(share, &Entropy::seeded_u64(9)).unwrap());
+            let verifier = progress.combine_with_verifier(&own.config).unwrap().unwrap().1.verifier.unwrap();
+            assert!(own.shares.iter().all(|share| UnsealProgress::verify(share, &verifier).is_ok()));
+            assert!(other.shares.iter().all(|share| UnsealProgress::verify(share, &verifier).is_err()));
+        }
     }
 
     #[test]

@@ -193,6 +193,7 @@ impl Node {
         self.keys.clear();
         let _ = self.role.clear_active();
         self.attempts.clear();
+        *self.unsealing.learned.lock() = None;
         self.hooks.clear_decrypted_caches();
         self.mounts.on_write(None);
     }

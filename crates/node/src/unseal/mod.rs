@@ -15,6 +15,7 @@ pub mod local_access;
 pub(crate) mod pending;
 pub mod shares;
 pub(crate) mod state;
+mod verifier;
 
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 use crate::Node;
 use crate::admit::propose_at_leader;
 use crate::seal::auto::AutoSeal;
-use crate::seal::{SealKey, UnsealProgress};
+use crate::seal::{SealKey, SharesKey, UnsealProgress};
 use crate::unseal::pending::SealId;
 use crate::unseal::pending_seal;
 use crate::unseal::state::SealState;
@@ -49,6 +49,8 @@ pub(crate) struct UnsealState {
     shares: Mutex<UnsealProgress>,
     /// A valid seal key that is pending (protocol.md, section 5).
     held: Mutex<Option<Arc<SealKey>>>,
+    /// The verifier from the last complete shares, until the cluster has stored one.
+    pub(super) learned: Mutex<Option<SharesKey>>,
     position: Mutex<SharesPosition>,
     reported: Mutex<ReportedSeal>,
     /// State of the seal, as set by its driver.
@@ -135,7 +137,9 @@ impl UnsealState {
     /// # Errors
     /// If the shares are wrong. They are then deleted.
     pub(crate) fn combine_shares(&self, config: &plain::SealConfig) -> Result<Option<SealKey>> {
-        Ok(self.shares().combine(config)?)
+        let Some((key, people)) = self.shares().combine_with_verifier(config)? else { return Ok(None) };
+        *self.learned.lock() = Some(people);
+        Ok(Some(key))
     }
 
     pub(crate) fn drop_shares(&self) {

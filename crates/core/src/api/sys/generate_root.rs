@@ -22,13 +22,13 @@ use holdfast_base::telemetry::Metric;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store;
 use holdfast_node::unseal::attempts::root_token::TokenEncoding;
-use holdfast_node::unseal::attempts::{self, AttemptAuth, AttemptSlot};
+use holdfast_node::unseal::attempts::{self, AttemptAuth, AttemptList, AttemptSlot};
 use holdfast_node::unseal::init::root_token_entry;
 use holdfast_node::unseal::response_without_envelope;
 
 const STATUS: &[Field] = &[
     Field::new("started", FieldKind::Flag, "Whether an attempt is in progress."),
-    Field::new("nonce", FieldKind::Text, "Id of the attempt."),
+    Field::new("nonce", FieldKind::Text, "Id of the attempt; empty while several attempts wait for their first share."),
     Field::new("progress", FieldKind::Integer, "Number of shares received so far."),
     Field::new("required", FieldKind::Integer, "Number of required shares."),
     Field::new("complete", FieldKind::Flag, "Whether the root token was created."),
@@ -70,7 +70,7 @@ const fn share_operations(give: HandlerFunctions) -> [OperationHandler<HandlerFu
 const OPEN_ATTEMPT: &[OperationHandler<HandlerFunctions>] = &without_token_or_envelope(attempt_operations(
     serve!(anonymous = read_attempt_without_token, value(TokenPurpose::Root)),
     serve!(anonymous = start_attempt_without_token, value(TokenPurpose::Root)),
-    serve!(cancel_anonymous_attempt, anonymous(HandlerDecides) = cancel_own_attempt),
+    serve!(cancel_anonymous_attempt, value(TokenPurpose::Root), anonymous(HandlerDecides) = cancel_own_attempt),
 ));
 const ATTEMPT_FIELDS: &[Field] = &[
     Field::new(
@@ -144,7 +144,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             .allows_large_body()
             .with_response_fields(STATUS)
             .on_secondary(),
-            delete("Cancels the attempt.", serve!(anonymous = cancel_dr_attempt)).journaled().on_secondary(),
+            delete(
+                "Cancels the attempt, with its one-time password or with a DR operation token.",
+                serve!(
+                    cancel_anonymous_attempt,
+                    value(TokenPurpose::Operation),
+                    anonymous(HandlerDecides) = cancel_own_attempt
+                ),
+            )
+            .journaled()
+            .for_dr_operators(),
         ]),
     },
     Endpoint {
@@ -219,16 +228,20 @@ async fn submit_share(core: &Core, context: &mut EndpointContext<'_>) -> Result<
 }
 
 async fn cancel_attempt(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
-    with_root_attempt(core, TokenPurpose::RootWithToken, |attempt| *attempt = None)?;
+    with_attempts(core, TokenPurpose::RootWithToken, AttemptList::clear)?;
     Ok(Response::empty())
 }
 
-/// Cancels the attempt of another caller without a token, which needs sudo.
-async fn cancel_anonymous_attempt(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    if !context.authorized.sudo {
+/// Cancels the attempts of other callers without a token. On a primary that needs sudo.
+async fn cancel_anonymous_attempt(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    purpose: TokenPurpose,
+) -> Result<Response> {
+    if purpose == TokenPurpose::Root && !context.authorized.sudo {
         return Err(Error::denied());
     }
-    with_root_attempt(core, TokenPurpose::Root, |attempt| *attempt = None)?;
+    with_attempts(core, purpose, AttemptList::clear)?;
     Ok(Response::empty())
 }
 
@@ -248,16 +261,12 @@ async fn submit_share_without_token(core: &Core, request: &Request, purpose: Tok
 }
 
 /// Cancels the attempt if the request has its one-time password; `None` if this needs a token.
-async fn cancel_own_attempt(core: &Core, request: &Request) -> Result<Option<Response>> {
+async fn cancel_own_attempt(core: &Core, request: &Request, purpose: TokenPurpose) -> Result<Option<Response>> {
     core.node.require_unsealed_active().await?;
-    Ok(cancel_with_otp(core, request)?.then(Response::empty))
-}
-
-/// Cancels the attempt without any proof: in a disaster, nobody must have to wait until a forgotten attempt expires.
-async fn cancel_dr_attempt(core: &Core, _: &Request) -> Result<Response> {
-    core.node.require_unsealed_active().await?;
-    with_root_attempt(core, TokenPurpose::Operation, |attempt| *attempt = None)?;
-    Ok(Response::empty())
+    let otp = request.text("otp")?.unwrap_or_default();
+    let is_done =
+        with_attempts(core, purpose, |attempts| attempts.is_empty() || attempts.cancel(|it| it.is_password(&otp)))?;
+    Ok(is_done.then(Response::empty))
 }
 
 pub(super) async fn decode_token(core: &Core, request: &Request) -> Result<Response> {
@@ -265,13 +274,21 @@ pub(super) async fn decode_token(core: &Core, request: &Request) -> Result<Respo
     decode_with_otp(request)
 }
 
-fn with_root_attempt<T>(core: &Core, purpose: TokenPurpose, work: impl FnOnce(&mut Option<Attempt>) -> T) -> Result<T> {
-    core.node.with_attempt(purpose.attempt_slot(core)?, work)
+fn with_attempts<T>(
+    core: &Core,
+    purpose: TokenPurpose,
+    work: impl FnOnce(&mut AttemptList<TokenEncoding>) -> T,
+) -> Result<T> {
+    core.node.with_attempts(purpose.attempt_slot(core)?, work)
 }
 
 async fn attempt_status(core: &Core, purpose: TokenPurpose) -> Result<Value> {
     let config = current_seal_config(core).await?;
-    with_root_attempt(core, purpose, |attempt| attempt_to_json(purpose, attempt.as_ref(), &config))
+    with_attempts(core, purpose, |attempts| {
+        let mut status = attempt_to_json(purpose, attempts.only().as_deref(), &config);
+        status["started"] = json!(!attempts.is_empty());
+        status
+    })
 }
 
 async fn start_generation(core: &Core, purpose: TokenPurpose, request: &Request) -> Result<Value> {
@@ -289,7 +306,7 @@ async fn start_generation(core: &Core, purpose: TokenPurpose, request: &Request)
         return Err(Error::invalid("OTP string has incorrect length"));
     }
     // This check comes before the parsing of the PGP key, which is slow.
-    if with_root_attempt(core, purpose, |attempt| attempt.is_some())? {
+    if with_attempts(core, purpose, |attempts| attempts.is_busy())? {
         return Err(Error::invalid(UNDER_WAY));
     }
     // As in Vault and OpenBao, a password has precedence over a key.
@@ -306,7 +323,7 @@ async fn start_generation(core: &Core, purpose: TokenPurpose, request: &Request)
         }
     };
     core.node.begin_attempt(purpose.attempt_slot(core)?, cover, request, UNDER_WAY, |attempt| {
-        let mut answer = attempt_to_json(purpose, Some(attempt), &config);
+        let mut answer = attempt_to_json(purpose, Some(&*attempt), &config);
         answer["otp"] = json!(made);
         tracing::warn!(nonce = answer["nonce"].as_str(), "an attempt to create a {} was started", purpose.token_name());
         answer
@@ -324,21 +341,25 @@ async fn add_share(core: &Core, purpose: TokenPurpose, unsealed: &UnsealedKeys, 
         return Err(Error::invalid("'key' must be specified in request body as JSON"));
     }
     let (now, entropy) = (core.runtime.clock.boot(), &core.runtime.entropy);
-    let done = with_root_attempt(core, purpose, |attempt| {
+    let verifier = core.node.share_verifier(&config).await?.filter(|_| purpose.needs_no_token());
+    let add = |attempt: &mut Option<Attempt>| -> Result<Result<Attempt, Value>> {
         let Some(held) = attempt.as_mut() else { return Err(Error::invalid("no root generation in progress")) };
         if held.nonce != nonce {
             let text =
                 format!("incorrect nonce supplied; nonce for this root generation operation is {:?}", held.nonce);
             return Err(Error::invalid(text));
         }
-        held.add_share(&share, "generation operation", now, entropy)?;
-        match held.shares.combine(&config)? {
+        held.add_share(&share, verifier.as_ref(), "generation operation", now, entropy)?;
+        match held.shares.combine_with_verifier(&config)? {
             None => Ok(Err(attempt_to_json(purpose, attempt.as_ref(), &config))),
             // The attempt ends here, even if the commit fails.
-            Some(_right) => Ok(attempt.take().ok_or(json!({}))),
+            Some((_, people)) => {
+                core.node.learn_verifier(people);
+                Ok(attempt.take().ok_or(json!({})))
+            }
         }
-    })??;
-    match done {
+    };
+    match with_attempts(core, purpose, |attempts| attempts.with_one(&nonce, add))?? {
         Err(answer) => Ok(answer),
         Ok(attempt) => create_token(core, purpose, unsealed, &attempt, &config).await,
     }
@@ -386,19 +407,6 @@ async fn create_token(
     answer["encoded_token"] = json!(encoded);
     answer["encoded_root_token"] = json!(encoded);
     Ok(answer)
-}
-
-/// Cancels the attempt if the request has its one-time password. Returns whether no attempt is left.
-fn cancel_with_otp(core: &Core, request: &Request) -> Result<bool> {
-    let otp = request.text("otp")?.unwrap_or_default();
-    with_root_attempt(core, TokenPurpose::Root, |attempt| match attempt {
-        None => true,
-        Some(held) if !otp.is_empty() && held.purpose.is_password(&otp) => {
-            *attempt = None;
-            true
-        }
-        Some(_) => false,
-    })
 }
 
 pub(super) async fn current_seal_config(core: &Core) -> Result<SealConfig> {

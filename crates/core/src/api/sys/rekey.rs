@@ -25,7 +25,7 @@ use holdfast_node::seal::pgp::{PgpError, Recipients};
 use holdfast_node::seal::{self, ShareParams, UnsealProgress};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::unseal::attempts::new_shares::{RekeyParams, SealReplacement, SharesBackup, UnverifiedSeal};
-use holdfast_node::unseal::attempts::{Attempt, AttemptAuth};
+use holdfast_node::unseal::attempts::{Attempt, AttemptAuth, AttemptList};
 use holdfast_node::unseal::auto_unseal::change::SealRequest;
 use holdfast_node::unseal::response_without_envelope;
 
@@ -406,7 +406,7 @@ async fn cancel_if_no_attempt(
     step: RekeyStep,
 ) -> Result<Option<Response>> {
     let unsealed = core.node.require_unsealed_active().await?;
-    if has_rekey_attempt(core)? {
+    if !with_attempts(core, AttemptAuth::Open, |attempts| attempts.is_empty())? {
         return Ok(None);
     }
     run_step_without_envelope(core, &unsealed, request, keys, step).await.map(Some)
@@ -486,50 +486,52 @@ async fn run_step(
     match step {
         RekeyStep::ReadStatus => {
             let config = current_seal_config(core).await?;
-            with_rekey_attempt(core, family, |attempt| attempt_to_json(family, attempt.as_ref(), &config)).map(Some)
+            with_attempts(core, family, |attempts| {
+                let mut status = attempt_to_json(family, attempts.only().as_deref(), &config);
+                status["started"] = json!(!attempts.is_empty());
+                Some(status)
+            })
         }
         RekeyStep::Begin => begin_rekey(core, family, keys, request).await.map(Some),
-        RekeyStep::Cancel => with_rekey_attempt(core, family, |attempt| *attempt = None).map(|()| None),
+        RekeyStep::Cancel => with_attempts(core, family, AttemptList::clear).map(|()| None),
         RekeyStep::SubmitOldShare => submit_old_share(core, family, unsealed, request).await.map(Some),
-        RekeyStep::ReadVerification => {
-            with_rekey_attempt(core, family, |attempt| verification_to_json(family, attempt))?.map(Some)
-        }
         RekeyStep::SubmitNewShare => submit_new_share(core, family, unsealed, request).await.map(Some),
-        RekeyStep::RestartVerification => {
-            let fresh = core.runtime.entropy.uuid();
-            with_rekey_attempt(core, family, |attempt| {
-                if let Some(held) = attempt.as_mut() {
-                    restart_verification(held, fresh);
-                }
-                verification_to_json(family, attempt)
-            })?
-            .map(Some)
-        }
+        RekeyStep::ReadVerification | RekeyStep::RestartVerification => with_attempts(core, family, |attempts| {
+            if let Some(held) = attempts.only().filter(|_| step == RekeyStep::RestartVerification) {
+                restart_verification(held, core.runtime.entropy.uuid());
+            }
+            verification_to_json(family, attempts.only().as_deref()).map(Some)
+        })?,
     }
 }
 
 /// Returns whether the attempt of callers with a token keeps the old shares until the new ones are verified.
 fn needs_verification(core: &Core) -> Result<bool> {
-    with_rekey_attempt(core, AttemptAuth::Token, |attempt| attempt.as_ref().is_none_or(|held| held.purpose.verify))
+    with_attempts(core, AttemptAuth::Token, |attempts| attempts.only().is_none_or(|held| held.purpose.verify))
 }
 
-fn has_rekey_attempt(core: &Core) -> Result<bool> {
-    with_rekey_attempt(core, AttemptAuth::Open, |attempt| attempt.is_some())
-}
-
-fn with_rekey_attempt<T>(
+fn with_attempts<T>(
     core: &Core,
     family: AttemptAuth,
-    work: impl FnOnce(&mut Option<RekeyAttempt>) -> T,
+    work: impl FnOnce(&mut AttemptList<RekeyParams>) -> T,
 ) -> Result<T> {
-    core.node.with_attempt(core.node.attempts.shares.slot(family), work)
+    core.node.with_attempts(core.node.attempts.shares.slot(family), work)
+}
+
+fn with_attempt<T>(
+    core: &Core,
+    family: AttemptAuth,
+    nonce: &str,
+    work: impl FnOnce(&mut Option<RekeyAttempt>) -> Result<T>,
+) -> Result<T> {
+    with_attempts(core, family, |attempts| attempts.with_one(nonce, work))?
 }
 
 /// Calls `work` with the backup of each set of new shares that waits for verification.
 pub(super) fn with_unverified_backups(core: &Core, mut work: impl FnMut(&mut Option<SharesBackup>)) -> Result<()> {
     for family in [AttemptAuth::Open, AttemptAuth::Token] {
-        with_rekey_attempt(core, family, |attempt| {
-            if let Some(made) = attempt.as_mut().and_then(|held| held.purpose.unverified.as_mut()) {
+        with_attempts(core, family, |attempts| {
+            if let Some(made) = attempts.only().and_then(|held| held.purpose.unverified.as_mut()) {
                 work(&mut made.new.backup);
             }
         })?;
@@ -541,7 +543,7 @@ async fn begin_rekey(core: &Core, family: AttemptAuth, keys: ShareKind, request:
     let config = current_seal_config(core).await?;
     require_shares(&config)?;
     // This check comes before the parsing of the PGP keys, which is slow.
-    if with_rekey_attempt(core, family, |attempt| attempt.is_some())? {
+    if with_attempts(core, family, |attempts| attempts.is_busy())? {
         return Err(Error::invalid(messages_for(family).busy));
     }
     let of = match core.node.has_auto_seal().await? && keys == ShareKind::Unseal {
@@ -550,7 +552,7 @@ async fn begin_rekey(core: &Core, family: AttemptAuth, keys: ShareKind, request:
     };
     core.node.begin_attempt(core.node.attempts.shares.slot(family), of, request, messages_for(family).busy, |attempt| {
         tracing::warn!(nonce = attempt.nonce, "an attempt to replace the unseal shares was started");
-        attempt_to_json(family, Some(attempt), &config)
+        attempt_to_json(family, Some(&*attempt), &config)
     })
 }
 
@@ -586,12 +588,9 @@ async fn create_first_recovery_keys(core: &Core, unsealed: &UnsealedKeys, reques
         answer["verification_nonce"] = json!(verification);
         purpose.unverified = Some(UnverifiedSeal { nonce: verification, new });
         let slot = core.node.attempts.shares.slot(AttemptAuth::Token);
-        let begun = core.node.begin_attempt(slot, purpose, request, TOKEN.busy, |held| held.nonce.clone())?;
-        core.node.with_attempt(slot, |attempt| {
-            if let Some(held) = attempt.as_mut().filter(|held| held.nonce == begun) {
-                held.nonce = nonce;
-                held.mark_proven(core.runtime.clock.boot());
-            }
+        core.node.begin_attempt(slot, purpose, request, TOKEN.busy, |held| {
+            held.nonce = nonce;
+            held.mark_proven(core.runtime.clock.boot());
         })?;
         return Ok(answer);
     }
@@ -611,8 +610,9 @@ async fn submit_old_share(
     let SubmittedShare { share, nonce } = SubmittedShare::from_request(family, request)?;
     let (words, config) = (messages_for(family), current_seal_config(core).await?);
     let (now, entropy) = (core.runtime.clock.boot(), &core.runtime.entropy);
+    let verifier = core.node.share_verifier(&config).await?.filter(|_| family == AttemptAuth::Open);
     let mut renewed_in = None;
-    let done = with_rekey_attempt(core, family, |attempt| {
+    let done = with_attempt(core, family, &nonce, |attempt| {
         let Some(held) = attempt.as_mut() else { return Err(Error::invalid(words.none)) };
         if let Some(made) = &held.purpose.unverified {
             return Err(Error::invalid(format!(
@@ -624,10 +624,11 @@ async fn submit_old_share(
             let text = format!("incorrect nonce supplied; nonce for {} is {:?}", words.name_in_nonce_error, held.nonce);
             return Err(Error::invalid(text));
         }
-        held.add_share(&share, words.name_in_duplicate_error, now, entropy)?;
-        let Some(key) = held.shares.combine(&config)? else {
+        held.add_share(&share, verifier.as_ref(), words.name_in_duplicate_error, now, entropy)?;
+        let Some((key, people)) = held.shares.combine_with_verifier(&config)? else {
             return Ok(Err(attempt_to_json(family, attempt.as_ref(), &config)));
         };
+        core.node.learn_verifier(people);
         if held.purpose.only_key {
             let none: [&str; 0] = [];
             let answer = json!({ "nonce": held.nonce, "complete": true, "keys": none, "keys_base64": none });
@@ -661,7 +662,7 @@ async fn submit_old_share(
         }
         // The attempt ends here, even if the commit fails.
         Ok(Ok((answer, attempt.take().map(|held| (held.term, new)))))
-    })??;
+    })?;
     match done {
         Err(status) => Ok(status),
         Ok((answer, None)) => {
@@ -695,7 +696,7 @@ async fn submit_new_share(
     let SubmittedShare { share, nonce } = SubmittedShare::from_request(family, request)?;
     let words = messages_for(family);
     let (now, entropy) = (core.runtime.clock.boot(), &core.runtime.entropy);
-    let done = with_rekey_attempt(core, family, |attempt| {
+    let done = with_attempt(core, family, &nonce, |attempt| {
         let Some(held) = attempt.as_mut() else { return Err(Error::invalid(words.no_attempt)) };
         let Some(made) = &held.purpose.unverified else { return Err(Error::invalid(words.nothing_to_verify)) };
         if made.nonce != nonce {
@@ -703,16 +704,17 @@ async fn submit_new_share(
             return Err(Error::invalid(text));
         }
         let config = made.new.seal.config.clone();
-        held.add_share(&share, "verify operation", now, entropy)?;
+        let verifier = made.new.seal.shares_key.verifier.clone().filter(|_| family == AttemptAuth::Open);
+        held.add_share(&share, verifier.as_ref(), "verify operation", now, entropy)?;
         match held.shares.combine(&config) {
-            Ok(None) => Ok(Err(verification_to_json(family, attempt)?)),
+            Ok(None) => Ok(Err(verification_to_json(family, attempt.as_ref())?)),
             Ok(Some(_right)) => Ok(attempt.take().ok_or(json!({}))),
             Err(wrong) => {
                 restart_verification(held, entropy.uuid());
                 Err(wrong.into())
             }
         }
-    })??;
+    })?;
     match done {
         Err(status) => Ok(status),
         Ok(Attempt { purpose: RekeyParams { unverified: Some(UnverifiedSeal { nonce, new }), .. }, term, .. }) => {
@@ -753,7 +755,7 @@ async fn replace_seal(core: &Core, unsealed: &UnsealedKeys, term: u64, new: &Sea
         txn.put(secret(schema::CHALLENGE_KEY), &seal::init::encode(challenge_key.danger_expose()));
         txn.put(secret(schema::COOKIE_KEY), &seal::init::encode(&core.runtime.entropy.bytes()));
     }
-    txn.put(secret(schema::SHARES_KEY), &new.seal.shares_key.encode());
+    txn.put(secret(schema::SHARES_KEY), &new.seal.shares_key.encode(core.raft.cluster_version()));
     if let Some(backup) = &new.backup {
         backup.store(&mut txn);
     }
@@ -846,8 +848,8 @@ fn attempt_to_json(family: AttemptAuth, attempt: Option<&RekeyAttempt>, config: 
 }
 
 /// Returns the state of a verification.
-fn verification_to_json(family: AttemptAuth, attempt: &Option<RekeyAttempt>) -> Result<Value> {
-    let held = attempt.as_ref().ok_or_else(|| Error::invalid(messages_for(family).nothing_there))?;
+fn verification_to_json(family: AttemptAuth, attempt: Option<&RekeyAttempt>) -> Result<Value> {
+    let held = attempt.ok_or_else(|| Error::invalid(messages_for(family).nothing_there))?;
     let made = held.purpose.unverified.as_ref();
     Ok(json!({
         "nonce": made.map_or("", |made| made.nonce.as_str()),

@@ -25,14 +25,15 @@ pub(super) fn evaluate(coefficients: &[u8], x: u8) -> u8 {
     coefficients.iter().rev().fold(0, |sum, coefficient| multiply(sum, x) ^ coefficient)
 }
 
-/// Returns the weights for the interpolation at 0, one for each point of `xs`. The points must be different and not
-/// zero.
-pub(super) fn weights_at_zero(xs: &[u8]) -> Vec<u8> {
-    let weight = |at: usize| {
-        let others = xs.iter().enumerate().filter(|(n, _)| *n != at).map(|(_, x)| *x);
-        others.fold(1, |product, x| multiply(product, multiply(x, invert(x ^ xs[at]))))
-    };
-    (0..xs.len()).map(weight).collect()
+/// Returns a function that gives the weights for the interpolation at a point, one for each point of `xs`. These must be
+/// different, and the function takes no point of them.
+pub(super) fn interpolation(xs: &[u8]) -> impl Fn(u8) -> Vec<u8> {
+    let distances = move |to: u8| xs.iter().filter(|x| **x != to).fold(1, |product, x| multiply(product, x ^ to));
+    let divisors: Vec<u8> = xs.iter().map(|x| distances(*x)).collect();
+    move |point| {
+        let all = distances(point);
+        xs.iter().zip(&divisors).map(|(x, divisor)| multiply(all, invert(multiply(*divisor, x ^ point)))).collect()
+    }
 }
 
 /// Returns all ones if `bit` is 1, all zeros if it is 0.

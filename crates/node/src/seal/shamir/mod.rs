@@ -57,13 +57,34 @@ pub fn combine(parts: &[Secret]) -> Result<Secret, ShamirError> {
     if (1..xs.len()).any(|n| xs[..n].contains(&xs[n])) {
         return Err(ShamirError::Duplicate);
     }
-    // Lagrange interpolation at 0: the weights are the same for all bytes.
-    let weights = field::weights_at_zero(&xs);
-    let mut secret = Vec::with_capacity(length - 1);
+    Ok(Secret::new(interpolate(&parts, &field::interpolation(&xs)(0))))
+}
+
+/// Returns the share for each possible x, from parts that [`combine`] has accepted. Nobody has stored which x were issued.
+pub fn all_shares(parts: &[Secret]) -> Vec<Secret> {
+    let parts: Vec<&[u8]> = parts.iter().map(Secret::danger_expose).collect();
+    let xs: Vec<u8> = parts.iter().filter_map(|part| part.last().copied()).collect();
+    let weights_at = field::interpolation(&xs);
+    let share_at = |x: u8| match xs.iter().position(|known| *known == x) {
+        Some(at) => parts[at].to_vec(),
+        None => {
+            let mut share = interpolate(&parts, &weights_at(x));
+            share.push(x);
+            share
+        }
+    };
+    (1..=u8::MAX).map(|x| Secret::new(share_at(x))).collect()
+}
+
+/// Lagrange interpolation: the weights are the same for all bytes. The result has room for x, so that no copy of it stays
+/// in freed memory.
+fn interpolate(parts: &[&[u8]], weights: &[u8]) -> Vec<u8> {
+    let length = parts[0].len();
+    let mut values = Vec::with_capacity(length);
     for at in 0..length - 1 {
-        secret.push(parts.iter().zip(&weights).fold(0, |sum, (part, weight)| sum ^ field::multiply(part[at], *weight)));
+        values.push(parts.iter().zip(weights).fold(0, |sum, (part, weight)| sum ^ field::multiply(part[at], *weight)));
     }
-    Ok(Secret::new(secret))
+    values
 }
 
 /// Returns `count` different numbers of 1..=255, in random order.

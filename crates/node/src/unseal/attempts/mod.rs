@@ -1,9 +1,8 @@
 //! Attempts to create a root token or new unseal shares, for which operators enter shares. The active node keeps them
-//! in memory. There is one attempt at a time of each kind and family, and each ends by itself
-//! (`docs/adr/0011-attempts-with-shares.md`).
+//! in memory, and each ends by itself (`docs/adr/0011-attempts-with-shares.md`).
 //!
-//! Attempts with and without a token are separate: a client without a token cannot see or disturb an attempt that was
-//! started with a token.
+//! Anybody can start an attempt without a token, so such an attempt excludes others only after a valid share. Attempts
+//! with a token are separate: a client without a token cannot see them.
 
 pub mod new_shares;
 pub mod root_token;
@@ -13,18 +12,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::Node;
-use crate::seal::UnsealProgress;
+use crate::seal::{ShareVerifier, UnsealProgress};
 use crate::unseal::attempts::new_shares::RekeyParams;
 use crate::unseal::attempts::root_token::TokenEncoding;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::runtime::Entropy;
 use holdfast_base::sync::Mutex;
 
+/// Time after which an attempt ends without a new share.
+const IDLE: Duration = Duration::from_secs(600);
+
+/// Time limit for the verification of new shares. It is long because people have to pass the shares on first.
+const VERIFICATION: Duration = Duration::from_secs(24 * 3600);
+
+/// Maximum number of attempts in one slot. An attempt may hold 255 PGP keys.
+const ATTEMPTS_MAX: usize = 128;
+
 /// All attempts on this node.
 pub struct Attempts {
     /// Attempts to create a root token.
     pub root: AttemptSlots<TokenEncoding>,
-    /// Attempt to create an operation token on a DR secondary. It never has a token.
+    /// Attempts to create an operation token on a DR secondary. They never have a token.
     pub operation: AttemptSlot<TokenEncoding>,
     /// Attempts to create new shares.
     pub shares: AttemptSlots<RekeyParams>,
@@ -32,7 +40,8 @@ pub struct Attempts {
 
 impl Default for Attempts {
     fn default() -> Attempts {
-        Attempts { root: AttemptSlots::new(), operation: AttemptSlot::new(OPEN), shares: AttemptSlots::new() }
+        let operation = AttemptSlot::new(AttemptAuth::Open);
+        Attempts { root: AttemptSlots::new(), operation, shares: AttemptSlots::new() }
     }
 }
 
@@ -40,12 +49,12 @@ impl Attempts {
     /// A seal is the answer to a breach, so no share that was entered before it counts afterwards.
     pub(crate) fn clear(&self) {
         let Attempts { root, operation, shares } = self;
-        [&root.open, &root.token, operation].iter().for_each(|slot| slot.state.lock().attempt = None);
-        [&shares.open, &shares.token].iter().for_each(|slot| slot.state.lock().attempt = None);
+        [&root.open, &root.token, operation].iter().for_each(|slot| slot.attempts.lock().clear());
+        [&shares.open, &shares.token].iter().for_each(|slot| slot.attempts.lock().clear());
     }
 }
 
-/// Place for one attempt without a token, and for one with a token.
+/// Places for the attempts without a token, and for the one with a token.
 pub struct AttemptSlots<T> {
     open: AttemptSlot<T>,
     token: AttemptSlot<T>,
@@ -53,7 +62,7 @@ pub struct AttemptSlots<T> {
 
 impl<T> AttemptSlots<T> {
     fn new() -> AttemptSlots<T> {
-        AttemptSlots { open: AttemptSlot::new(OPEN), token: AttemptSlot::new(TOKEN) }
+        AttemptSlots { open: AttemptSlot::new(AttemptAuth::Open), token: AttemptSlot::new(AttemptAuth::Token) }
     }
 
     /// Returns the place for one family.
@@ -72,41 +81,16 @@ pub enum AttemptAuth {
     Token,
 }
 
-/// Time limits of attempts.
-#[derive(Clone, Copy, Debug)]
-struct AttemptLimits {
-    /// Time after which an attempt ends without a new share.
-    idle: Duration,
-    /// Time after which it ends in any case.
-    total: Duration,
-    /// Time for which the address that started it cannot start another.
-    cooldown: Duration,
-}
-
-const OPEN: AttemptLimits = AttemptLimits {
-    idle: Duration::from_secs(600),
-    total: Duration::from_secs(1800),
-    cooldown: Duration::from_secs(120),
-};
-const TOKEN: AttemptLimits =
-    AttemptLimits { idle: Duration::from_secs(600), total: Duration::from_secs(24 * 3600), cooldown: Duration::ZERO };
-
-/// Time limit for the verification of new shares. It is long because people have to pass the shares on first.
-const VERIFICATION: Duration = Duration::from_secs(24 * 3600);
-
-/// Maximum number of addresses that must wait. Above this number, the address whose wait ends first is released.
-const RESTING_MAX: usize = 1024;
-
-/// Place for one attempt.
+/// Place for the attempts of one kind and family.
 pub struct AttemptSlot<T> {
-    rule: AttemptLimits,
-    state: Mutex<SlotState<T>>,
+    family: AttemptAuth,
+    attempts: Mutex<AttemptList<T>>,
 }
 
-struct SlotState<T> {
-    attempt: Option<Attempt<T>>,
-    /// Addresses that cannot start an attempt, with the end of their wait (boot time).
-    cooldown_until: BTreeMap<Arc<str>, Duration>,
+impl<T> AttemptSlot<T> {
+    fn new(family: AttemptAuth) -> AttemptSlot<T> {
+        AttemptSlot { family, attempts: Mutex::new(AttemptList(Vec::new())) }
+    }
 }
 
 pub struct Attempt<T> {
@@ -118,18 +102,31 @@ pub struct Attempt<T> {
     /// Raft term in which it started. Another active node does not know the attempt.
     pub term: u64,
     started_by: Arc<str>,
-    began: Duration,
+    /// Time of the start or of the last share (boot time).
     last: Duration,
+    /// Whether a token or a valid share stands behind it, so that it excludes other attempts.
+    is_exclusive: bool,
     /// Whether the shares were right, so that only the verification is missing.
     proven: bool,
 }
 
 impl<T> Attempt<T> {
-    /// Adds a share.
+    /// Adds a share. Without a verifier, a wrong share shows only when all are combined.
     ///
     /// # Errors
-    /// If the text is not a share, or the share was entered before. The error then names the `operation`.
-    pub fn add_share(&mut self, share: &str, operation: &str, now: Duration, entropy: &Entropy) -> Result<()> {
+    /// If the text is not a valid share, or the share was entered before. The error then names the `operation`.
+    pub fn add_share(
+        &mut self,
+        share: &str,
+        verifier: Option<&ShareVerifier>,
+        operation: &str,
+        now: Duration,
+        entropy: &Entropy,
+    ) -> Result<()> {
+        if let Some(verifier) = verifier {
+            UnsealProgress::verify(share, verifier)?;
+            self.is_exclusive = true;
+        }
         let before = self.shares.count();
         self.shares.add(share, entropy)?;
         if self.shares.count() == before {
@@ -141,243 +138,176 @@ impl<T> Attempt<T> {
 
     /// Sets that the shares were right, so that the attempt waits for the verification.
     pub fn mark_proven(&mut self, now: Duration) {
-        (self.proven, self.last) = (true, now);
+        (self.proven, self.is_exclusive, self.last) = (true, true, now);
     }
 
-    fn is_expired(&self, rule: AttemptLimits, term: u64, now: Duration) -> bool {
-        let since = |then: Duration| now.saturating_sub(then);
-        let late = match self.proven {
-            true => since(self.last) >= VERIFICATION,
-            false => since(self.last) >= rule.idle || since(self.began) >= rule.total,
-        };
-        late || self.term != term
+    fn is_alive(&self, term: u64, now: Duration) -> bool {
+        self.term == term && now.saturating_sub(self.last) < if self.proven { VERIFICATION } else { IDLE }
     }
 }
 
-impl<T> AttemptSlot<T> {
-    fn new(rule: AttemptLimits) -> AttemptSlot<T> {
-        AttemptSlot { rule, state: Mutex::new(SlotState { attempt: None, cooldown_until: BTreeMap::new() }) }
+/// The attempts of a slot, the oldest first: either one that is exclusive, or any number of others.
+pub struct AttemptList<T>(Vec<Attempt<T>>);
+
+impl<T> AttemptList<T> {
+    /// Returns the attempt if there is exactly one. A status must not choose among several: key holders take the nonce
+    /// from it, and would serve a stranger's password or PGP keys.
+    pub fn only(&mut self) -> Option<&mut Attempt<T>> {
+        if self.0.len() == 1 { self.0.first_mut() } else { None }
     }
 
-    /// Calls `work` with the attempt, if there is one.
-    fn with_attempt<R>(&self, term: u64, now: Duration, work: impl FnOnce(&mut Option<Attempt<T>>) -> R) -> R {
-        let mut state = self.state.lock();
-        state.remove_if_expired(self.rule, term, now);
-        work(&mut state.attempt)
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
-    /// Starts an attempt. Returns the result of `shown`.
+    /// Returns whether no other attempt can start.
+    pub fn is_busy(&self) -> bool {
+        self.0.iter().any(|attempt| attempt.is_exclusive)
+    }
+
+    pub fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    /// Ends the attempts with such a purpose. Returns whether there was one.
+    pub fn cancel(&mut self, is_meant: impl Fn(&T) -> bool) -> bool {
+        self.0.extract_if(.., |attempt| is_meant(&attempt.purpose)).count() > 0
+    }
+
+    /// Calls `work` with the attempt that has this nonce, or else with the only one. If `work` completes the attempt or
+    /// makes it exclusive, the others end.
     ///
     /// # Errors
-    /// `busy` if there is one already; another error if this address must wait.
-    fn begin<R>(&self, begun: AttemptParams<'_, T>, busy: &str, shown: impl FnOnce(&Attempt<T>) -> R) -> Result<R> {
-        let AttemptParams { purpose: of, term, now, entropy, request } = begun;
-        let mut state = self.state.lock();
-        state.remove_if_expired(self.rule, term, now);
-        if state.attempt.is_some() {
-            return Err(Error::invalid(busy));
-        }
-        let by = Arc::clone(&request.client.address);
-        if let Some(until) = state.cooldown_until.get(&by).filter(|until| **until > now) {
-            let wait = until.saturating_sub(now).as_secs() + 1;
-            return Err(Error::invalid(format!(
-                "the last attempt from this address expired: start another one in {wait} seconds, or with a token"
-            )));
-        }
-        let nonce = entropy.uuid();
-        let attempt = Attempt {
-            nonce,
-            shares: UnsealProgress::new(),
-            purpose: of,
-            term,
-            started_by: by,
-            began: now,
-            last: now,
-            proven: false,
+    /// Those of `work`, and if none of several attempts has the nonce.
+    pub fn with_one<R>(&mut self, nonce: &str, work: impl FnOnce(&mut Option<Attempt<T>>) -> Result<R>) -> Result<R> {
+        let at = match self.0.iter().position(|attempt| attempt.nonce == nonce) {
+            Some(at) => at,
+            None if self.0.is_empty() => return work(&mut None),
+            None if self.0.len() == 1 => 0,
+            None => {
+                let text = "incorrect nonce supplied; several attempts were started, so use the nonce that the start of \
+                            yours has returned";
+                return Err(Error::invalid(text));
+            }
         };
-        Ok(shown(state.attempt.insert(attempt)))
+        let mut chosen = Some(self.0.remove(at));
+        let result = work(&mut chosen);
+        match chosen {
+            Some(attempt) if !attempt.is_exclusive => self.0.insert(at, attempt),
+            chosen => self.0 = Vec::from_iter(chosen),
+        }
+        result
     }
-}
 
-/// Data of a new attempt.
-struct AttemptParams<'a, T> {
-    /// Purpose and its data.
-    purpose: T,
-    /// Raft term in which this node is active.
-    term: u64,
-    /// Present boot time.
-    now: Duration,
-    /// Creates its nonce.
-    entropy: &'a Entropy,
-    /// Request that starts it.
-    request: &'a Request,
-}
-
-impl<T> SlotState<T> {
-    /// Deletes the attempt if its time is over.
-    fn remove_if_expired(&mut self, rule: AttemptLimits, term: u64, now: Duration) {
-        let Some(over) = self.attempt.take_if(|held| held.is_expired(rule, term, now)) else { return };
-        // After a change of the active node, the caller does not have to wait.
-        if rule.cooldown.is_zero() || over.term != term {
+    /// Adds an attempt. If there are too many, the address with the most attempts loses its oldest one.
+    fn add(&mut self, attempt: Attempt<T>) {
+        self.0.push(attempt);
+        if self.0.len() <= ATTEMPTS_MAX {
             return;
         }
-        self.cooldown_until.retain(|_, until| *until > now);
-        if self.cooldown_until.len() >= RESTING_MAX
-            && let Some(first) =
-                self.cooldown_until.iter().min_by_key(|(_, until)| **until).map(|(by, _)| Arc::clone(by))
-        {
-            self.cooldown_until.remove(&first);
-        }
-        self.cooldown_until.insert(over.started_by, now + rule.cooldown);
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        self.0.iter().for_each(|attempt| *counts.entry(&attempt.started_by).or_default() += 1);
+        let most = counts.values().max();
+        let oldest = self.0.iter().position(|attempt| counts.get(&*attempt.started_by) == most);
+        self.0.remove(oldest.unwrap_or_default());
     }
 }
 
 impl Node {
-    /// Calls `work` with the attempt of a slot, if there is one.
+    /// Calls `work` with the attempts of a slot.
     ///
     /// # Errors
     /// [`Error::Standby`] if this node is not the active one.
-    pub fn with_attempt<T, R>(
-        &self,
-        slot: &AttemptSlot<T>,
-        work: impl FnOnce(&mut Option<Attempt<T>>) -> R,
-    ) -> Result<R> {
-        let term = self.active_term().ok_or(Error::Standby)?;
-        Ok(slot.with_attempt(term, self.runtime.clock.boot(), work))
+    pub fn with_attempts<T, R>(&self, slot: &AttemptSlot<T>, work: impl FnOnce(&mut AttemptList<T>) -> R) -> Result<R> {
+        let (term, now) = (self.active_term().ok_or(Error::Standby)?, self.runtime.clock.boot());
+        let mut attempts = slot.attempts.lock();
+        attempts.0.retain(|attempt| attempt.is_alive(term, now));
+        Ok(work(&mut attempts))
     }
 
-    /// Starts an attempt for the purpose `of`. Returns the result of `shown`.
+    /// Starts an attempt for the `purpose`. Returns the result of `shown`.
     ///
     /// # Errors
-    /// As [`AttemptSlot::begin`], and [`Error::Standby`] if this node is not the active one.
+    /// `busy` if an exclusive attempt is running, and [`Error::Standby`] if this node is not the active one.
     pub fn begin_attempt<T, R>(
         &self,
         slot: &AttemptSlot<T>,
-        of: T,
+        purpose: T,
         request: &Request,
         busy: &str,
-        shown: impl FnOnce(&Attempt<T>) -> R,
+        shown: impl FnOnce(&mut Attempt<T>) -> R,
     ) -> Result<R> {
-        let (term, now) = (self.active_term().ok_or(Error::Standby)?, self.runtime.clock.boot());
-        slot.begin(AttemptParams { purpose: of, term, now, entropy: &self.runtime.entropy, request }, busy, shown)
+        let term = self.active_term().ok_or(Error::Standby)?;
+        self.with_attempts(slot, |attempts| {
+            if attempts.is_busy() {
+                return Err(Error::invalid(busy));
+            }
+            let mut attempt = Attempt {
+                nonce: self.runtime.entropy.uuid(),
+                shares: UnsealProgress::new(),
+                purpose,
+                term,
+                started_by: Arc::clone(&request.client.address),
+                last: self.runtime.clock.boot(),
+                is_exclusive: slot.family == AttemptAuth::Token,
+                proven: false,
+            };
+            let answer = shown(&mut attempt);
+            attempts.add(attempt);
+            Ok(answer)
+        })?
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_backend::logical::Client;
 
     const SHARE: &str = "abababababababababababababababababababababababababababababababab";
 
-    struct Fixture {
-        slot: AttemptSlot<()>,
-        entropy: Entropy,
-    }
-
-    impl Fixture {
-        fn begin(&self, by: &str, seconds: u64) -> Result<String> {
-            let request = Request {
-                client: Client { address: by.into(), ..Client::default() },
-                ..Request::internal("sys/rekey/init")
-            };
-            let now = Duration::from_secs(seconds);
-            let begun = AttemptParams { purpose: (), term: 3, now, entropy: &self.entropy, request: &request };
-            self.slot.begin(begun, "busy", |attempt| attempt.nonce.clone())
+    fn attempt(nonce: &str, by: &str) -> Attempt<()> {
+        Attempt {
+            nonce: nonce.into(),
+            shares: UnsealProgress::new(),
+            purpose: (),
+            term: 3,
+            started_by: by.into(),
+            last: Duration::ZERO,
+            is_exclusive: false,
+            proven: false,
         }
-
-        fn is_alive(&self, term: u64, seconds: u64) -> bool {
-            self.slot.with_attempt(term, Duration::from_secs(seconds), |held| held.is_some())
-        }
-
-        fn add_share(&self, share: &str, seconds: u64) -> Result<()> {
-            let now = Duration::from_secs(seconds);
-            self.slot.with_attempt(3, now, |held| {
-                held.as_mut().expect("one").add_share(share, "operation", now, &self.entropy)
-            })
-        }
-    }
-
-    fn new_fixture(rule: AttemptLimits) -> Fixture {
-        Fixture { slot: AttemptSlot::new(rule), entropy: Entropy::seeded_u64(1) }
     }
 
     #[test]
     fn an_attempt_expires_and_ends_with_its_term() {
-        for rule in [OPEN, TOKEN] {
-            let desk = new_fixture(rule);
-            desk.begin("a", 100).expect("begun");
-            assert_eq!(desk.begin("b", 101).expect_err("one at a time").to_string(), "busy");
-            assert!(desk.is_alive(3, 699));
-            assert!(!desk.is_alive(3, 700));
-            desk.begin("b", 700).expect("begun");
-            assert!(!desk.is_alive(4, 701));
-            desk.begin("b", 702).expect("no wait after a change of the active node");
-        }
-    }
-
-    #[test]
-    fn wrong_shares_prolong_an_attempt_only_up_to_its_limit() {
-        let desk = new_fixture(OPEN);
-        desk.begin("stranger", 0).expect("begun");
-        for (number, seconds) in (0..2000).step_by(500).enumerate() {
-            if seconds < 1800 {
-                assert!(desk.is_alive(3, seconds));
-                desk.add_share(&format!("{number:02x}{SHARE}"), seconds).expect("taken");
-            }
-        }
-        assert!(desk.is_alive(3, 1799));
-        assert!(!desk.is_alive(3, 1800), "the time limit was reached");
-        let refused = desk.begin("stranger", 1800).expect_err("must wait").to_string();
-        assert!(refused.contains("in 121 seconds"), "{refused}");
-        desk.begin("operator", 1801).expect("another address need not wait");
-        desk.slot.with_attempt(3, Duration::from_secs(1802), |held| *held = None);
-        desk.begin("stranger", 1920).expect("the wait is over");
+        let attempt = attempt("n", "a");
+        assert!(attempt.is_alive(3, IDLE - Duration::from_secs(1)));
+        assert!(!attempt.is_alive(3, IDLE) && !attempt.is_alive(4, Duration::ZERO));
     }
 
     #[test]
     fn a_repeated_share_does_not_prolong_an_attempt() {
-        let desk = new_fixture(OPEN);
-        desk.begin("a", 0).expect("begun");
-        desk.add_share(SHARE, 1).expect("taken");
-        let again = desk.add_share(SHARE, 500).expect_err("it is here").to_string();
-        assert_eq!(again, "given key has already been provided during this operation");
-        assert!(!desk.is_alive(3, 601));
+        let (mut attempt, entropy) = (attempt("n", "a"), Entropy::seeded_u64(1));
+        let mut add = |seconds| attempt.add_share(SHARE, None, "operation", Duration::from_secs(seconds), &entropy);
+        add(1).expect("taken");
+        assert_eq!(add(500).unwrap_err().to_string(), "given key has already been provided during this operation");
+        assert!(!attempt.is_alive(3, Duration::from_secs(601)));
+        assert!(!attempt.is_exclusive, "a share that nothing has verified blocks nobody");
     }
 
     #[test]
     fn new_shares_can_be_verified_for_a_day() {
-        let desk = new_fixture(OPEN);
-        desk.begin("a", 0).expect("begun");
-        desk.slot.with_attempt(3, Duration::from_secs(10), |held| {
-            held.as_mut().expect("one").mark_proven(Duration::from_secs(10));
-        });
-        assert!(desk.is_alive(3, 24 * 3600));
-        assert!(!desk.is_alive(3, 24 * 3600 + 10));
+        let mut attempt = attempt("n", "a");
+        attempt.mark_proven(Duration::from_secs(10));
+        assert!(attempt.is_alive(3, VERIFICATION));
+        assert!(!attempt.is_alive(3, VERIFICATION + Duration::from_secs(10)));
     }
 
     #[test]
-    fn the_number_of_waiting_addresses_is_limited() {
-        let mut state: SlotState<()> = SlotState { attempt: None, cooldown_until: BTreeMap::new() };
-        let entropy = Entropy::seeded_u64(1);
-        for number in 0..2 * RESTING_MAX {
-            let now = Duration::from_millis(number as u64);
-            let by: Arc<str> = number.to_string().into();
-            let nonce = entropy.uuid();
-            let shares = UnsealProgress::new();
-            state.attempt = Some(Attempt {
-                nonce,
-                shares,
-                purpose: (),
-                term: 3,
-                started_by: by,
-                began: now,
-                last: now,
-                proven: false,
-            });
-            state.remove_if_expired(OPEN, 3, now + OPEN.idle);
-        }
-        assert_eq!(state.cooldown_until.len(), RESTING_MAX);
-        assert!(!state.cooldown_until.contains_key("0"));
+    fn a_flood_displaces_only_the_attempts_of_its_own_address() {
+        let mut attempts = AttemptList(vec![attempt("own", "operator")]);
+        (0..3 * ATTEMPTS_MAX).for_each(|number| attempts.add(attempt(&number.to_string(), "stranger")));
+        assert_eq!((attempts.0.len(), attempts.0[0].nonce.as_str()), (ATTEMPTS_MAX, "own"));
+        assert!(attempts.only().is_none() && attempts.with_one("0", |_| Ok(())).is_err());
     }
 }

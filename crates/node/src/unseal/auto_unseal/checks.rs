@@ -82,7 +82,12 @@ impl Node {
             }
             let config = self.seal_config().await.ok().flatten();
             match config.filter(|_| self.cached_secrets().is_some()) {
-                Some(config) => check_when_due(&self, &config, &mut timer).await,
+                Some(config) => {
+                    check_when_due(&self, &config, &mut timer).await;
+                    if let Err(error) = self.store_learned_verifier(&config).await {
+                        tracing::debug!(%error, "could not store the verifier of the shares, will retry");
+                    }
+                }
                 None => {
                     *lock(&self.seals.last_check) = None;
                     self.metrics.clear(Metric::RecoveryKeysMissing);

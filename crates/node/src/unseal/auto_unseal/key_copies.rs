@@ -8,7 +8,7 @@ use super::members::ask_members;
 use crate::Node;
 use crate::seal::auto::{AutoSeal, RecoveryConfig, SealKeyCopy};
 use crate::seal::kms::{KmsError, RetryClass};
-use crate::seal::{self, SealKey, SharesKey};
+use crate::seal::{self, SealKey};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
@@ -68,11 +68,7 @@ pub(super) async fn create_key_copy(
 
 /// Returns a copy that the present shares decrypt, if the cluster has stored the key for that.
 pub(super) async fn shares_copy(node: &Node, present: &SealConfig, key: &SealKey) -> Result<Option<SealKeyCopy>> {
-    let name = schema::key(Kind::ClusterSecret, schema::SHARES_KEY);
-    let Some(stored) = node.raft.state().get(&name).await? else { return Ok(None) };
-    let people = SharesKey::decode(&node.barrier.keyring()?.open(&name, &stored.value)?);
-    // An earlier release may have replaced the shares without this key.
-    let people = people.filter(|people| people.check_key == present.check_key);
+    let people = node.stored_shares_key(present).await?;
     Ok(people.map(|people| SealKeyCopy::by_shares(key, &people, &node.runtime.entropy)))
 }
 

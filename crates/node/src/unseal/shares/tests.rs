@@ -14,6 +14,8 @@ use crate::unseal::auto_unseal::fetch_key::unwrap_with_any_kms;
 use crate::unseal::auto_unseal::{CheckSchedule, Seal};
 use crate::unseal::propose_seal;
 use crate::unseal::state::WaitReason;
+use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::records::schema;
 use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::runtime::{Offload, Runtime};
 use holdfast_config::SealKind;
@@ -245,4 +247,26 @@ async fn added_seals_get_copies_of_the_seal_key_and_the_first_seal_keeps_its_cop
     assert_eq!(names, ["first", "second", "shamir"]);
     assert_eq!(auto.copies[0], AutoSeal::from_config(&before).unwrap().unwrap().copies[0]);
     assert!(auto.open_by_shares(&recovery).is_some());
+}
+
+#[tokio::test]
+async fn a_cluster_without_a_verifier_stores_one_from_the_next_shares() {
+    let node = start(&MemDisk::new()).await;
+    let made = node.init(&request(&json!({ "secret_shares": 3, "secret_threshold": 2 }))).await.unwrap();
+    let made: Value = serde_json::from_slice(&made.raw.unwrap().body).unwrap();
+    tokio::spawn(node.clone().run_seal_driver());
+    tokio::spawn(node.clone().follow_role());
+    for at in 0..2 {
+        node.unseal(&request(&json!({ "key": made["keys"][at] }))).await.unwrap();
+    }
+    wait_until("the node is active", || node.is_active()).await;
+    let (config, unsealed) = (config_of(&node).await, node.require_unsealed().await.unwrap());
+    let stored = async || node.stored_shares_key(&config).await.unwrap().unwrap();
+    let mut txn = node.state.begin_job(&unsealed, NamespaceId::ROOT, node.active_term().unwrap());
+    txn.put(schema::key(Kind::ClusterSecret, schema::SHARES_KEY), &stored().await.encode(7));
+    node.state.commit(txn).await.unwrap();
+    assert!(stored().await.verifier.is_none() && node.share_verifier(&config).await.unwrap().is_some());
+
+    node.store_learned_verifier(&config).await.unwrap();
+    UnsealProgress::verify(made["keys"][2].as_str().unwrap(), &stored().await.verifier.unwrap()).unwrap();
 }
