@@ -223,9 +223,8 @@ const INTRODUCTION: &str = "\
 `tests/it/compat/differential/mod.rs` writes this page; do not edit it. The test sends each request of `tests/differential/` and
 `tests/backends/` to OpenBao 2.7.2 (`bao`) and to Holdfast, both newly started, in the same order. It compares status, headers, the fields
 of the body, values, warnings and error texts. `tests/comparison/excuses.toml` and the backends' files of that name list the differences
-and their reasons. The tests fail for any
-difference that is not listed, and for any that is listed but does not exist. Sections about types that OpenBao lacks say
-\"compared with Vault\": there, Vault 2.0.1 takes its place.
+and their reasons. The tests fail for any difference that is not listed, and for any that is listed but does not exist. Sections about
+types that OpenBao lacks say \"compared with Vault\": there, Vault 2.0.1 takes its place.
 
 **same**: all answers are alike. **better**: only texts or details differ, to the client's advantage. **different**: the answers differ
 for the given reason. **missing**: Holdfast does not have the endpoint (yet). **only here**: OpenBao does not have it.
