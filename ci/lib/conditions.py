@@ -8,7 +8,7 @@ from pathlib import Path
 Step = dict[str, object]
 
 # The steps that cause a condition, and those that repair the machine. `follow-advice` does the rest of the remedy.
-# Only a transfer reveals a damaged snapshot, so the test in `crates/raft/src/conditions.rs` has its pairs.
+# Only a transfer reveals a damaged snapshot, so the test in `crates/raft/src/own_conditions.rs` has its pairs.
 CONDITIONS: dict[str, tuple[list[Step], list[Step]]] = {
     "disk-error": ([{"do": "failing-disk", "calls": "write"}], [{"do": "heal-disk"}]),
     "log-damaged": ([{"do": "crash"}, {"do": "rot", "path": "/log/"}, {"do": "start", "sealed": True}], []),

@@ -43,8 +43,8 @@ use holdfast_http::Handler;
 use holdfast_node::discovery::JoinTargets;
 use holdfast_raft::Raft;
 use holdfast_raft::barrier::Barrier;
+use holdfast_raft::data_dir::StartError;
 use holdfast_raft::recover::PEERS;
-use holdfast_raft::start::StartError;
 use holdfast_raft::transport::MessageKind;
 
 use forwarding::{CoreHandler, ForwardCounter, serve_cluster_port};

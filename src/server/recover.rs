@@ -14,9 +14,9 @@ use holdfast_config::storage::StorageKind;
 use holdfast_core::journal::bundle::Journal;
 use holdfast_core::journal::data_age::last_leader_contact;
 use holdfast_node::discovery::JoinTargets;
+use holdfast_raft::data_dir::Setup;
 pub use holdfast_raft::recover::RecoveryOutcome;
 use holdfast_raft::recover::{PEERS, RecoveryHost, apply_peers_file, recover_stopped_node};
-use holdfast_raft::start::Setup;
 
 /// Time for the answers of the API after a refused recovery.
 const DRAIN: Duration = Duration::from_secs(1);

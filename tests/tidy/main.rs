@@ -95,17 +95,19 @@ fn modules_use_only_what_is_below_them() {
     for (path, text) in sources().into_iter().chain(simulator) {
         let Some((folder, file)) = path.split_once("src/") else { continue };
         let library = format!("{folder}src/lib.rs");
-        let layers = layers(&fs::read_to_string(root().join(&library)).expect("a lib.rs"));
-        if layers.is_empty() || module_of(&path).is_none() {
+        let head = fs::read_to_string(root().join(&library)).expect("a lib.rs");
+        let (layers, spares_tests) = (layers(&head), head.contains("so they may use all rows"));
+        if layers.is_empty() || module_of(&path).is_none() || spares_tests && is_test(&path) {
             continue;
         }
+        let text = if spares_tests { without_tests(&text) } else { &text };
         let own = file.trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::");
         let Some(own_layer) = layer_of(&layers, &own) else {
             broken.push(format!("{path}: module {own} is not in the table of {library}"));
             continue;
         };
         checked += 1;
-        for used in used_paths(&own, &text) {
+        for used in used_paths(&own, text) {
             if layer_of(&layers, &used).is_some_and(|layer| layer < own_layer) {
                 broken.push(format!("{path}: {own} may not use {used}"));
             }
@@ -169,7 +171,7 @@ fn modules_do_not_use_forbidden_names() {
         if is_test(&path) {
             continue;
         }
-        let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or("");
+        let text = without_tests(&text);
         for (room, without, instead) in WITHOUT.iter().filter(|(room, _, _)| path.starts_with(room)) {
             for what in *without {
                 broken.extend(
@@ -411,9 +413,13 @@ fn module_of(path: &str) -> Option<String> {
     (!matches!(name, "lib" | "main")).then(|| name.to_string())
 }
 
+fn without_tests(text: &str) -> &str {
+    text.split("#[cfg(test)]\nmod tests {").next().unwrap_or("")
+}
+
 /// Whether a whole file is for tests.
 fn is_test(path: &str) -> bool {
-    path.contains("/tests/") || path.ends_with("tests.rs") || path.ends_with("testing.rs")
+    path.contains("/tests/") || path.contains("/testing/") || path.ends_with("tests.rs") || path.ends_with("testing.rs")
 }
 
 /// Returns every source file of the server with its path from the root.

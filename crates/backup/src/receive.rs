@@ -12,7 +12,7 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_core::Core;
 use holdfast_node::history::{self, BackupOrigin, History};
 use holdfast_node::state::UnsealedKeys;
-use holdfast_raft::restore::{IncomingFile, StagedFile};
+use holdfast_raft::staged::{IncomingFile, StagedFile};
 
 /// Bytes of a snapshot that are read at once in search of its first records.
 const HEAD_PIECE_BYTES: usize = 4096;

@@ -24,9 +24,9 @@ use holdfast_core::Core;
 use holdfast_node::history::{self, BackupOrigin};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::command::Write;
-use holdfast_raft::restore::IncomingFile;
 use holdfast_raft::scratch::{ScratchFolder, ScratchState};
 use holdfast_raft::sites::ReplicatedStep;
+use holdfast_raft::staged::IncomingFile;
 
 /// A phase of at least this many bytes logs each tenth of its progress.
 const LOGGED_BYTES_MIN: u64 = 64 << 20;

@@ -17,7 +17,7 @@ use holdfast_base::runtime::Runtime;
 use holdfast_base::telemetry::Metrics;
 use holdfast_raft::Raft;
 use holdfast_raft::barrier::Barrier;
-use holdfast_raft::start::Setup;
+use holdfast_raft::data_dir::Setup;
 
 struct NoHooks;
 

@@ -6,8 +6,8 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::restore::StagedFile;
 use crate::sites::{FollowSteps, InstallCopy, ModeChange};
+use crate::staged::StagedFile;
 
 /// The latest command format that this build reads. A command is written in the earliest format that contains it. A
 /// new kind of command needs a new format, which is written only from a certain version of the cluster on

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::watch;
 
-use crate::node::ProposeError;
+use crate::error::ProposeError;
 use holdfast_base::limits;
 use holdfast_base::runtime::failpoint::mark;
 

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use openraft::{EntryPayload, Membership};
 
 use crate::command::{ApplyResult, Batch, Command, CommandBody, KeyCheck, Outcome, RangeCheck, Write};
-use crate::restore::StagedFile;
 use crate::sites::{
     DrState, FollowProgress, FollowSteps, HashedPosition, InstallCopy, Mode, ModeChange, ModeTransition, Position,
     ReplicatedStep, SiteWrites, SourceRange,
 };
 use crate::snapshot::{FileEntry, Manifest};
+use crate::staged::StagedFile;
 use crate::state::{EngineKind, Hashes, StateMeta};
 use crate::types::{Entry, LogId, Member, SnapshotMeta, StoredMembership, Vote};
 use holdfast_base::runtime::UnixTime;

@@ -10,7 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::impls::leader_id_std::LeaderId;
 
 use crate::Raft;
-use crate::conditions::{self, NodeCondition, Rank};
+use crate::conditions::{NodeCondition, Rank};
 use crate::leader_silences::LeaderSilences;
 use crate::transport::wire::Ballot;
 use crate::transport::{MessageKind, PeerStatus};
@@ -228,7 +228,7 @@ impl Raft {
                 stalled.max(self.state().longest_read()) > timing.max_leaderless_time() * STATE_PATIENCE;
             plant!("leads-with-stuck-state", let is_state_stuck = false);
             self.report_condition(NodeCondition::DiskStuck, is_state_stuck || self.is_log_stuck());
-            self.transport().set_further_conditions(conditions::further(&self));
+            self.transport().set_further_conditions(crate::own_conditions::further(&self));
             self.transport().set_leader(self.leader().filter(|_| self.has_leader()));
             if self.is_leader() {
                 leaderless = Duration::ZERO;
@@ -318,7 +318,7 @@ mod tests {
     use crate::command::CommandBody;
     use crate::conditions::Conditions;
     #[cfg(feature = "mutants")]
-    use crate::node::ProposeError;
+    use crate::error::ProposeError;
     use crate::testing::{cluster, seeded_cluster, setup, wait_until};
     use holdfast_base::runtime::Runtime;
     use holdfast_base::runtime::mem_disk::MemDisk;

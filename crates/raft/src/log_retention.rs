@@ -11,7 +11,6 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::Raft;
 use crate::log::Log;
-use crate::restore;
 
 /// A member that was reachable within this time is receiving missing entries, or will soon.
 const HERE: Duration = Duration::from_secs(60);
@@ -83,7 +82,7 @@ impl Raft {
                 && sweep_at.is_some_and(|index| self.purged_index() >= Some(index))
                 && let Ok(_nobody_restores) = self.inner().locks.restoring.try_lock()
             {
-                restore::remove_staged_files(self.disk(), self.data_dir()).await;
+                crate::staged::remove_staged_files(self.disk(), self.data_dir()).await;
                 sweep_at = None;
             }
         }

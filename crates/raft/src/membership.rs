@@ -10,7 +10,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{ChangeMembers, Precondition, RaftMetrics};
 
-use crate::node::ProposeError;
+use crate::error::ProposeError;
 use crate::types::{Incarnation, Member, TypeConfig};
 use crate::{MemberStatus, Raft};
 use holdfast_base::limits;
@@ -186,7 +186,7 @@ mod tests {
 
     use super::*;
     use crate::command::CommandBody;
-    use crate::start::Setup;
+    use crate::data_dir::Setup;
     use crate::testing::{cluster, setup, wait_until};
     use crate::types::LogId;
     use holdfast_base::runtime::Runtime;

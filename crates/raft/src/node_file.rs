@@ -60,6 +60,12 @@ pub enum NodeFileError {
 /// The first format; most files have no later one.
 const FORMAT: u8 = 1;
 
+/// Returns whether a name is the hex encoding of this number of bytes. Operators may keep files of their own in the data
+/// directory, so a cleanup removes only the names that the node creates.
+pub(crate) fn is_hex_name(name: &str, bytes: usize) -> bool {
+    name.len() == 2 * bytes && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -22,9 +22,9 @@ use openraft::vote::RaftVote;
 use openraft::{EntryPayload, Membership, RaftLogReader};
 
 use crate::command::{Batch, Command, CommandBody, Write};
+use crate::data_dir::{self, DataDir, Setup, StartError};
 use crate::lineage::{self, SERVICE, ServiceRecord};
 use crate::peers_file::{self, ListedPeer};
-use crate::start::{self, DataDir, Setup, StartError};
 use crate::survivors::{self, PeerReply, Search};
 use crate::transport::{REMOVED, Transport};
 use crate::types::{Entry, Incarnation, LogEndDisplay, LogId, Member, Vote};
@@ -96,7 +96,7 @@ pub fn apply_peers_file<'a>(
     host: &'a dyn RecoveryHost,
 ) -> BoxFuture<'a, Result<(), StartError>> {
     Box::pin(async move {
-        let _lock = start::lock_data_dir(runtime, &setup.options.data_dir).await?;
+        let _lock = data_dir::lock_data_dir(runtime, &setup.options.data_dir).await?;
         recover_if_requested(runtime, setup, host).await
     })
 }
@@ -113,7 +113,7 @@ pub fn recover_stopped_node<'a>(
     host: &'a dyn RecoveryHost,
 ) -> BoxFuture<'a, Result<RecoveryOutcome, StartError>> {
     Box::pin(async move {
-        let _lock = start::lock_data_dir(runtime, &setup.options.data_dir).await?;
+        let _lock = data_dir::lock_data_dir(runtime, &setup.options.data_dir).await?;
         recover(runtime, setup, None, host).await
     })
 }
@@ -267,7 +267,7 @@ async fn query_members(
     host: &dyn RecoveryHost,
 ) -> Result<Answers, StartError> {
     let listed = find_listed_members(file.unwrap_or_default(), &setup.label, others)?;
-    let listeners = start::bind_cluster_port(runtime, setup.listen.clone()).await?;
+    let listeners = data_dir::bind_cluster_port(runtime, setup.listen.clone()).await?;
     let identity = stored.identity.clone();
     let transport = Transport::start(runtime, identity, listeners, &setup.advertise, setup.transport.clone()).await;
     let transport = transport.map_err(StartError::Transport)?;
@@ -455,8 +455,8 @@ fn unreadable_error(error: io::Error) -> StartError {
 mod tests {
     use super::*;
     use crate::Raft;
-    use crate::restore::StagedFile;
     use crate::sites::{InstallCopy, Position, SiteWrites};
+    use crate::staged::StagedFile;
     use crate::state::SetHash;
     use crate::testing::{Voter, cluster, setup_at, wait_until};
     use holdfast_base::runtime::UnixTime;

@@ -9,9 +9,10 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::Raft;
+use crate::data_dir::Setup;
+use crate::node_file::is_hex_name;
 use crate::sites::ReplicatedStep;
-use crate::snapshot::{is_hex_name, remove_directory};
-use crate::start::Setup;
+use crate::snapshot::remove_directory;
 use crate::state::apply::{self, AppliedCommit};
 use crate::state::engine::{Engine, StateMeta};
 use crate::state::generations::StateDirs;

@@ -1,10 +1,24 @@
 //! openraft's settings, each with its reason: openraft's defaults do not suit this design.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
 use holdfast_base::runtime::failpoint::plant;
+
+#[derive(Clone, Debug)]
+pub struct Options {
+    pub data_dir: PathBuf,
+    pub timing: Timing,
+    /// Maximum size of one encoded entry in bytes.
+    pub entry_bytes_max: usize,
+    /// Size of the log since the last checkpoint, in bytes, above which a new checkpoint is taken.
+    pub checkpoint_log_bytes: u64,
+    /// The latest version of the cluster that this node supports: [`KNOWN`](crate::version::KNOWN), except when a
+    /// test imitates another release.
+    pub knows: u32,
+}
 
 const HEARTBEAT: Duration = Duration::from_millis(50);
 

@@ -20,13 +20,13 @@ use futures_util::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 
 use crate::command::ApplyResult;
-use crate::restore::FileFetcher;
+use crate::set_hash::Hashes;
 use crate::snapshot::store::{CheckpointStore, PendingCheckpoint};
 use crate::snapshot::{Checkpoint, CheckpointOrigin, MAX_CHUNK};
+use crate::staged::FileFetcher;
 use crate::state::apply::{self, AppliedCommit, ENTRY_ALLOWANCE, ReplicationEvent};
 use crate::state::engine::{Blocking, Changes, Engine, EngineKind, StateMeta};
 use crate::state::generations::StateDirs;
-use crate::state::hash::Hashes;
 use crate::state::shared::StateInner;
 use crate::state::size::SizeCounter;
 use crate::state::{OpenError, Site, State};

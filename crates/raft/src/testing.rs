@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::command::CommandBody;
-use crate::node::Options;
+use crate::data_dir::Setup;
+use crate::settings::Options;
 use crate::settings::Timing;
-use crate::start::Setup;
 use crate::state::EngineKind;
 use crate::transport::TransportConfig;
 use crate::transport::testing::{TestNet, join_test_cluster};

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::command::{ApplyResult, Command};
@@ -25,6 +26,13 @@ impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} at {}", self.label, self.address)
     }
+}
+
+/// A value and the log index of its last write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VersionedValue {
+    pub revision: u64,
+    pub value: Bytes,
 }
 
 openraft::declare_raft_types!(

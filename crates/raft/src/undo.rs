@@ -5,9 +5,16 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
 use serde::{Deserialize, Serialize};
 
 use crate::gate::PauseGuard;
+use crate::staged::PIECE;
+use crate::transport::MessageKind;
+use crate::transport::messages::encode;
+use crate::transport::restore::{PIECE_DEADLINE, RestoreRequest};
+use crate::types::Incarnation;
 use crate::{ProposeError, Raft};
 use holdfast_base::runtime::disk::FileOptions;
 
@@ -21,6 +28,38 @@ pub struct UndoReport {
     pub node: String,
     /// The path of the snapshot on that node, or the reason why there is none.
     pub file: Result<String, String>,
+}
+
+impl Raft {
+    /// Returns the content of an undo file in pieces, from the first member that has the file.
+    ///
+    /// # Errors
+    /// If no member that answers has it.
+    pub async fn read_undo_file(&self, name: &str) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
+        let own = self.identity().incarnation();
+        let others = self.member_map().into_keys().filter(|member| *member != own);
+        for member in std::iter::once(own).chain(others) {
+            if read_undo_piece(self, member, name, 0).await.is_err() {
+                continue;
+            }
+            let pieces =
+                stream::try_unfold((self.clone(), name.to_string(), 0), move |(raft, name, offset)| async move {
+                    let piece = read_undo_piece(&raft, member, &name, offset).await?;
+                    let next = offset + piece.len() as u64;
+                    io::Result::Ok((next > offset).then_some((piece, (raft, name, next))))
+                });
+            return Ok(pieces.boxed());
+        }
+        Err(io::Error::new(io::ErrorKind::NotFound, format!("no running node has the undo file {name:?}")))
+    }
+}
+
+async fn read_undo_piece(raft: &Raft, member: Incarnation, name: &str, offset: u64) -> io::Result<Bytes> {
+    if member == raft.identity().incarnation() {
+        return read_piece(raft, name, offset, PIECE).await;
+    }
+    let request = encode(&RestoreRequest::ReadUndoFile { name: name.to_string(), offset });
+    raft.transport().call(member, MessageKind::Restore, request, PIECE_DEADLINE).await.map_err(io::Error::other)
 }
 
 /// Reads a part of an undo file. The name may come from a client, so it must not reach other files.

@@ -9,7 +9,7 @@ use super::point::RestorePoint;
 use holdfast_base::limits::ENTRY_BYTES_CEILING;
 use holdfast_base::runtime::Entropy;
 use holdfast_raft::barrier::Keyring;
-use holdfast_raft::sites::EntryEffects;
+use holdfast_raft::log_steps::EntryEffects;
 
 /// A segment ends with the entry that reaches this size.
 pub(super) const FULL_BYTES: usize = 4 << 20;

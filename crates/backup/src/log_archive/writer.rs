@@ -25,7 +25,8 @@ use holdfast_base::sync::Mutex;
 use holdfast_core::Core;
 use holdfast_raft::barrier::Keyring;
 use holdfast_raft::command::Write;
-use holdfast_raft::sites::{EntryEffects, ReplicatedStep};
+use holdfast_raft::log_steps::EntryEffects;
+use holdfast_raft::sites::ReplicatedStep;
 
 /// The archive's name among the secondaries for which the log is kept.
 const LOG_READER: &str = "\0log archive";

@@ -16,8 +16,8 @@ use holdfast_base::runtime::disk::{File, FileOptions};
 use holdfast_core::Core;
 use holdfast_node::mounts::table::MountClass;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_raft::restore::StagedFile;
 use holdfast_raft::snapshot::CheckpointReader;
+use holdfast_raft::staged::StagedFile;
 use holdfast_raft::state::Pair;
 
 /// Bytes of one read.

@@ -24,7 +24,8 @@ use holdfast_core::Core;
 use holdfast_node::history::{BackupOrigin, Cause, Entry, History};
 use holdfast_raft::ProposeError;
 use holdfast_raft::join::{decode, encode};
-use holdfast_raft::restore::{RestoreOrder, StagedFile};
+use holdfast_raft::restore::RestoreOrder;
+use holdfast_raft::staged::StagedFile;
 use holdfast_raft::undo::UndoReport;
 
 pub(crate) struct RestoreResult {

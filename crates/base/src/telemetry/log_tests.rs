@@ -74,7 +74,7 @@ fn loggers_have_their_released_names() {
         ("holdfast_config::template", "template"),
         ("holdfast_core", "core"),
         ("holdfast_core::api::sys", "api.sys"),
-        ("holdfast_core::snapshots::schedule", "core.snapshots.schedule"),
+        ("holdfast_backup::schedule", "core.snapshots.schedule"),
         ("holdfast_engines::pki::acme", "engines.pki.acme"),
         ("holdfast_http::tls", "http.tls"),
         ("holdfast_kv::kv2", "engines.kv2"),

@@ -25,9 +25,9 @@ use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::command::CommandBody;
-use holdfast_raft::restore::{IncomingFile, StagedFile};
 use holdfast_raft::sites::{InstallCopy, Position, is_replicated};
 use holdfast_raft::snapshot::CheckpointReader;
+use holdfast_raft::staged::{IncomingFile, StagedFile};
 use holdfast_raft::state::Site;
 
 /// Number of ranges that are compared and fetched at the same time.

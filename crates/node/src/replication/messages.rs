@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::records::PromotionClaim;
 use super::role::ReignReport;
 use holdfast_base::runtime::UnixTime;
-use holdfast_raft::sites::{Mode, Position, StepBatch};
+use holdfast_raft::log_steps::StepBatch;
+use holdfast_raft::sites::{Mode, Position};
 use holdfast_raft::state::SetHash;
 
 /// A request to a node of another site.

@@ -18,7 +18,8 @@ use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_base::telemetry::dependencies::Part;
 use holdfast_raft::command::{Batch, CommandBody, KeyCheck, Write};
-use holdfast_raft::sites::{FollowSteps, Mode, StepBatch};
+use holdfast_raft::log_steps::StepBatch;
+use holdfast_raft::sites::{FollowSteps, Mode};
 use holdfast_raft::state::Site;
 
 /// Shortest time between two requests of a secondary that is in step. Each answer then has the entries of this time,

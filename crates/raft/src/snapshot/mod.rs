@@ -47,12 +47,6 @@ pub(crate) enum CheckpointOrigin {
     Received,
 }
 
-/// Returns whether a name is the hex encoding of this number of bytes. Operators may keep files of their own in the data
-/// directory, so a cleanup removes only the names that the node creates.
-pub(crate) fn is_hex_name(name: &str, bytes: usize) -> bool {
-    name.len() == 2 * bytes && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
-}
-
 /// Removes a directory that is no longer needed. A failure does no harm: the next start tries again.
 pub(crate) async fn remove_directory(disk: &Disk, directory: &Path) {
     if let Err(error) = disk.remove_all(directory).await {

@@ -91,7 +91,7 @@ impl IncomingSnapshot {
         self.disk.create_dir_all(&self.directory).await?;
         for entry in self.disk.list(root).await? {
             let path = root.join(&entry.name);
-            if entry.is_dir && entry.name != name && super::is_hex_name(&entry.name, blake3::OUT_LEN) {
+            if entry.is_dir && entry.name != name && crate::node_file::is_hex_name(&entry.name, blake3::OUT_LEN) {
                 self.reuse_files(&path).await?;
                 self.disk.remove_all(&path).await?;
             }

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::generations::StateDirs;
-use super::hash::Hashes;
 use super::mem::MemoryEngine;
 use super::recent::RecentValues;
 use super::rocks::RocksEngine;
 use super::{Pair, VersionedValue};
+use crate::set_hash::Hashes;
 use crate::types::{LogId, SnapshotMeta, StoredMembership};
 use holdfast_base::runtime::{Disk, Offload, Pool};
 

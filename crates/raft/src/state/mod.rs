@@ -8,7 +8,6 @@ pub(crate) mod apply;
 pub mod cache;
 pub(crate) mod engine;
 pub(crate) mod generations;
-pub(crate) mod hash;
 mod lease_count;
 mod mem;
 mod pages;
@@ -30,9 +29,13 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
+pub use crate::set_hash::{Hashes, SetHash};
+pub use crate::types::VersionedValue;
+use crate::version;
 pub use engine::{EngineKind, StateMeta};
 pub use generations::OpenError;
-pub use hash::{Hashes, SetHash};
+use holdfast_base::records::codec;
+use holdfast_base::records::plain::ClusterVersion;
 pub use pages::PageCursor;
 pub use shared::{ChangeListener, Fingerprint};
 pub use site::Site;
@@ -46,13 +49,6 @@ use holdfast_base::records::schema;
 use holdfast_base::runtime::Pool;
 use holdfast_base::runtime::delay::{DelayPoint, delay, misses_cache};
 use shared::StateInner;
-
-/// A value and the log index of its last write.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VersionedValue {
-    pub revision: u64,
-    pub value: Bytes,
-}
 
 /// A listed key with its value.
 pub type Pair = (Bytes, VersionedValue);
@@ -204,6 +200,18 @@ impl State {
     /// Returns the epoch, which rises with each restore and is part of every batch.
     pub fn epoch(&self) -> u64 {
         self.shared.fingerprint().epoch
+    }
+
+    /// Reads the cluster's version.
+    ///
+    /// # Errors
+    /// If the disk fails or the record is malformed.
+    pub(crate) async fn cluster_version(&self) -> io::Result<u32> {
+        let key = version::key();
+        let Some(found) = self.get(&key).await? else { return Ok(version::FIRST) };
+        let ClusterVersion(version) = codec::decode(&key, &found.value)
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
+        Ok(version)
     }
 
     /// Returns the set hash of all (key, revision, value). It is equal on all replicas at the same applied index.

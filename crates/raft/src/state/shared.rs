@@ -10,11 +10,11 @@ use bytes::Bytes;
 use tokio::sync::{oneshot, watch};
 
 use super::engine::{Engine, StateMeta};
-use super::hash::{Hashes, SetHash};
 use super::lease_count::LeaseCounter;
 use super::recent_hashes::RecentHashes;
 use super::running_reads::RunningReads;
 use super::site::{CommandId, NoOpIndexes, Site};
+use crate::set_hash::{Hashes, SetHash};
 use crate::sites::Mode;
 use holdfast_base::limits::Limits;
 use holdfast_base::runtime::Offload;

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use super::StateMachine;
 use crate::command::{ApplyResult, CommandBody, Write};
 use crate::lineage;
-use crate::restore::{self, StagedFile};
 use crate::sites::{FollowProgress, InstallCopy, Mode};
+use crate::staged::StagedFile;
 use crate::state::apply::{ENTRY_ALLOWANCE, ReplicationEvent};
 use crate::state::engine::{Blocking, Changes, Engine, StateMeta};
 use crate::state::shared::StateInner;
@@ -119,7 +119,7 @@ impl StateMachine {
             }),
             _ => {}
         }
-        Ok(restore::applied_restore_result(index))
+        Ok(ApplyResult { index, outcome: crate::command::Outcome::Done { more: false } })
     }
 
     /// Returns the records that the site has beside the new copy.

@@ -34,6 +34,7 @@ mod outbox;
 mod peers;
 pub mod raft_server;
 mod refusal;
+pub(crate) mod restore;
 mod serve;
 mod sites;
 pub mod snapshot;

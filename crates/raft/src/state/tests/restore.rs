@@ -1,7 +1,7 @@
 //! Tests restores: an entry replaces the state.
 
 use super::*;
-use crate::restore::{IncomingFile, StagedFile};
+use crate::staged::{IncomingFile, StagedFile};
 use holdfast_base::archive::pairs;
 use holdfast_base::limits::Limits;
 use holdfast_base::records::schema::{self, Kind};

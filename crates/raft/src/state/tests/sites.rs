@@ -3,9 +3,9 @@
 use super::restore::{apply_as_stream, install_fetcher, stage_file};
 use super::*;
 use crate::command::KeyCheck;
+use crate::log_steps::StepBatch;
 use crate::sites::{
     FollowSteps, InstallCopy, Mode, ModeChange, ModeTransition, Position, REFUSAL, ReplicatedStep, SiteWrites,
-    StepBatch,
 };
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::{Entropy, UnixTime};

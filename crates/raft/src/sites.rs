@@ -1,19 +1,12 @@
 //! The part of disaster-recovery replication that `apply` carries out (protocol.md, section 8): the standing of this
 //! cluster among its sites, and the three commands that change it. `replication` connects the sites.
 
-mod effects;
-mod source;
-
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use effects::EntryEffects;
-pub(crate) use source::SecondaryPositions;
-pub use source::StepBatch;
-
 use crate::command::Write;
-use crate::restore::StagedFile;
-use crate::state::SetHash;
+use crate::set_hash::SetHash;
+use crate::staged::StagedFile;
 use crate::types::LogId;
 use holdfast_base::records::codec::Record;
 use holdfast_base::runtime::UnixTime;

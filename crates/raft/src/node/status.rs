@@ -1,158 +1,25 @@
-//! The running Raft of one node, as other modules use it: proposals, reads, leadership and membership.
+//! What this node knows about its leader, its log and the members, and notices of changes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::errors::Fatal;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{RaftMetrics, ServerState};
 
-use crate::command::{ApplyResult, Command, CommandBody};
-use crate::conditions::NodeCondition;
-use crate::gate::ProposalGate;
-use crate::group::ProposalQueue;
-use crate::identity::Identity;
-use crate::leader_health::LeaderHealth;
-use crate::log::Log;
-use crate::read_index::ReadIndexState;
-use crate::restore::PinnedFiles;
-use crate::scratch::ScratchFolder;
-use crate::settings::Timing;
-use crate::sites::SecondaryPositions;
-use crate::state::State;
-use crate::state_machine::StateMachine;
-use crate::transport::Transport;
-use crate::transport::raft_server::RpcActivity;
 use crate::types::{Incarnation, LogId, Member, TypeConfig};
-use holdfast_base::limits;
-use holdfast_base::runtime::TaskLock;
-use holdfast_base::runtime::delay::{DelayPoint, delay};
-use holdfast_base::runtime::disk::FileLock;
+use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_base::runtime::{Runtime, UnixTime};
 
-pub(crate) type OpenRaft = openraft::Raft<TypeConfig, StateMachine>;
-
-/// A running Raft. Cheap to clone.
-#[derive(Clone)]
-pub struct Raft(Arc<RaftInner>);
-
-pub(crate) struct RaftInner {
-    pub(crate) runtime: Runtime,
-    pub(crate) openraft: OpenRaft,
-    pub(crate) log: Log,
-    pub(crate) state: State,
-    pub(crate) transport: Transport,
-    served: RpcActivity,
-    pub(crate) identity: Identity,
-    pub(crate) options: Options,
-    pub(crate) fit: AtomicBool,
-    pub(crate) reported_conditions: AtomicU32,
-    /// True from the beginning of [`Raft::stop`] on.
-    pub(crate) is_stopping: AtomicBool,
-    /// End of the log at the check before the last one of [`Raft::compact_log`]; the maximum until there were two checks.
-    pub(crate) past_end: AtomicU64,
-    /// The highest version of the cluster that this node has seen.
-    pub(crate) version: AtomicU32,
-    pub(crate) gate: ProposalGate,
-    pub(crate) queue: ProposalQueue,
-    pub(crate) reads: ReadIndexState,
-    pub(crate) leader_health: LeaderHealth,
-    pub(crate) locks: WorkLocks,
-    pub(crate) followers: SecondaryPositions,
-    pub(crate) scratch: ScratchFolder,
-    pub(crate) pinned_files: PinnedFiles,
-    pub(crate) order_handler: OnceLock<crate::restore::OrderHandler>,
-    until_stop: HeldResources,
-}
-
-/// Locks around work that only one task may do at a time.
-#[derive(Default)]
-pub(crate) struct WorkLocks {
-    /// Locked during a change of the membership, which may take two entries.
-    pub(crate) changing: TaskLock,
-    /// This lock is held during a restore. Meanwhile no file of a restore is removed.
-    pub(crate) restoring: TaskLock,
-    /// This lock is held while a file is fetched for another member: two fetches would write to the same file.
-    pub(crate) fetching: TaskLock,
-}
-
-/// What the node releases when it stops.
-#[derive(Default)]
-struct HeldResources {
-    tasks: holdfast_base::sync::Mutex<Vec<tokio::task::AbortHandle>>,
-    /// Lock of the data directory.
-    lock: holdfast_base::sync::Mutex<Option<FileLock>>,
-}
-
-#[derive(Clone, Debug)]
-pub struct Options {
-    pub data_dir: PathBuf,
-    pub timing: Timing,
-    /// Maximum size of one encoded entry in bytes.
-    pub entry_bytes_max: usize,
-    /// Size of the log since the last checkpoint, in bytes, above which a new checkpoint is taken.
-    pub checkpoint_log_bytes: u64,
-    /// The latest version of the cluster that this node supports: [`KNOWN`](crate::version::KNOWN), except when a
-    /// test imitates another release.
-    pub knows: u32,
-}
-
-/// The disk space that a proposal may use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum DiskAllowance {
-    /// Only the space above the reserve.
-    Ordinary,
-    /// Also half of the reserve.
-    Reserve,
-    /// All space, including the rest of the log's files on a full disk. It is for an emergency seal.
-    LastSpace,
-}
+use crate::Raft;
 
 /// Maximum number of entries that an up-to-date member may lack.
 const CAUGHT_UP: u64 = 16;
-
-/// The reason why a proposal failed, or may have failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ProposeError {
-    /// The proposal was rejected before it was appended: this node does not lead, or is handing leadership over.
-    #[error("this node is not the leader")]
-    NotLeader,
-    /// The proposal was rejected before it was appended: the entry is too large.
-    #[error("the entry has {bytes} bytes")]
-    TooLarge { bytes: usize },
-    /// The proposal was rejected before it was appended: the disk is full or failed, or too many proposals are in
-    /// flight.
-    #[error("{0}")]
-    Refused(String),
-    /// The proposal may or may not be committed.
-    #[error("{0}")]
-    Unknown(String),
-}
-
-impl ProposeError {
-    pub(crate) fn timed_out() -> ProposeError {
-        ProposeError::Unknown("no answer in time".into())
-    }
-}
-
-impl From<ProposeError> for holdfast_base::error::Error {
-    fn from(error: ProposeError) -> Self {
-        match error {
-            ProposeError::NotLeader => Self::Standby,
-            ProposeError::TooLarge { .. } => Self::EntryTooLarge,
-            ProposeError::Refused(reason) => Self::Unavailable(reason),
-            ProposeError::Unknown(reason) => Self::Unknown(reason),
-        }
-    }
-}
 
 /// A member of the cluster, as this node sees it.
 #[derive(Clone, Debug)]
@@ -170,169 +37,6 @@ pub struct MemberStatus {
 }
 
 impl Raft {
-    pub(crate) fn new(
-        runtime: Runtime,
-        openraft: OpenRaft,
-        log: Log,
-        (state, scratch, pinned_files): (State, ScratchFolder, PinnedFiles),
-        transport: Transport,
-        served: RpcActivity,
-        identity: Identity,
-        options: Options,
-    ) -> Raft {
-        Raft(Arc::new(RaftInner {
-            runtime,
-            openraft,
-            log,
-            state,
-            transport,
-            served,
-            identity,
-            options,
-            fit: AtomicBool::new(false),
-            reported_conditions: AtomicU32::default(),
-            is_stopping: AtomicBool::new(false),
-            past_end: AtomicU64::new(u64::MAX),
-            version: AtomicU32::default(),
-            gate: ProposalGate::default(),
-            queue: ProposalQueue::default(),
-            reads: ReadIndexState::default(),
-            leader_health: LeaderHealth::default(),
-            locks: WorkLocks::default(),
-            followers: SecondaryPositions::default(),
-            scratch,
-            pinned_files,
-            order_handler: OnceLock::new(),
-            until_stop: HeldResources::default(),
-        }))
-    }
-
-    /// Aborts these tasks when the node stops.
-    pub(crate) fn register_tasks<const N: usize>(&self, tasks: [tokio::task::JoinHandle<()>; N]) {
-        let mut kept = self.0.until_stop.tasks.lock();
-        kept.extend(tasks.iter().map(tokio::task::JoinHandle::abort_handle));
-    }
-
-    pub(crate) fn abort_tasks(&self) {
-        for task in self.0.until_stop.tasks.lock().drain(..) {
-            task.abort();
-        }
-    }
-
-    /// Keeps other processes out of the data directory until [`Raft::release_dir_lock`].
-    pub(crate) fn hold_dir_lock(&self, lock: FileLock) {
-        *self.0.until_stop.lock.lock() = Some(lock);
-    }
-
-    pub(crate) fn release_dir_lock(&self) {
-        self.0.until_stop.lock.lock().take();
-    }
-
-    pub(crate) fn inner(&self) -> &Arc<RaftInner> {
-        &self.0
-    }
-
-    /// Returns the replicated state, as far as this node has applied it.
-    pub fn state(&self) -> &State {
-        &self.0.state
-    }
-
-    pub fn identity(&self) -> &Identity {
-        &self.0.identity
-    }
-
-    /// Returns the largest size of a command that this node proposes, in bytes.
-    pub fn entry_bytes_max(&self) -> usize {
-        self.0.options.entry_bytes_max
-    }
-
-    pub fn timing(&self) -> crate::settings::Timing {
-        self.0.options.timing
-    }
-
-    pub fn transport(&self) -> &Transport {
-        &self.0.transport
-    }
-
-    /// Proposes a command and waits until this node has applied it.
-    ///
-    /// # Errors
-    /// See [`ProposeError`]. The caller may repeat the command only after `NotLeader` or a conflict.
-    pub async fn propose(&self, body: CommandBody) -> Result<ApplyResult, ProposeError> {
-        self.propose_with_allowance(body, DiskAllowance::Ordinary, limits::PROPOSAL_DEADLINE).await
-    }
-
-    /// Like [`Raft::propose`], with the disk space and the time that the proposal may use.
-    pub async fn propose_with_allowance(
-        &self,
-        body: CommandBody,
-        allowance: DiskAllowance,
-        deadline: Duration,
-    ) -> Result<ApplyResult, ProposeError> {
-        let bytes = body.encoded_size();
-        // A secondary must take every entry of its primary, whatever its own limit is.
-        if bytes > self.0.options.entry_bytes_max && !matches!(body, CommandBody::Follow(_) | CommandBody::Adopt(_)) {
-            return Err(ProposeError::TooLarge { bytes });
-        }
-        // Seals and unseals may use the last space: an emergency seal must reach every node, and operators must be
-        // able to end it.
-        let may_fill_disk = allowance == DiskAllowance::LastSpace
-            || matches!(body, CommandBody::Seal { .. } | CommandBody::Unseal { .. });
-        let has_reserve = allowance == DiskAllowance::Reserve && self.0.log.has_reserve();
-        if !may_fill_disk && !has_reserve || self.fault().is_some() {
-            self.can_write()?;
-        }
-        if allowance == DiskAllowance::Ordinary
-            && matches!(body, CommandBody::Batch(_) | CommandBody::Follow(_))
-            && let Some(reason) = self.full_quorum_reason()
-            && self.is_leader()
-        {
-            return Err(ProposeError::Refused(reason));
-        }
-        crate::observe!(let tag = proposing(&body));
-        delay(DelayPoint::Proposal).await;
-        let passed = match body {
-            CommandBody::Batch(_) if !may_fill_disk => self.0.gate.acquire_write_permit(bytes).await?,
-            _ => self.0.gate.acquire_permit(bytes).await?,
-        };
-        let written = tokio::time::timeout(deadline, self.write_command(body, bytes)).await;
-        drop(passed);
-        let written = written.unwrap_or_else(|_| Err(ProposeError::timed_out()));
-        crate::observe!(let written = answered(self, tag, written));
-        delay(DelayPoint::Proposal).await;
-        written
-    }
-
-    /// Appends one entry and waits until this node has applied it. Returns the result of each command in it.
-    pub(crate) async fn write_entry(&self, body: CommandBody) -> Result<Vec<ApplyResult>, ProposeError> {
-        let command = Command::encode(&body);
-        drop(body);
-        match self.0.openraft.client_write(command).await {
-            Ok(written) => Ok(written.data),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(ProposeError::NotLeader),
-            Err(error) => {
-                tracing::debug!(%error, "the outcome of a proposal is unknown");
-                Err(ProposeError::Unknown("this node lost leadership in the meantime".into()))
-            }
-        }
-    }
-
-    /// Checks whether this node's disk has space and works.
-    ///
-    /// # Errors
-    /// [`ProposeError::Refused`] with the reason.
-    pub fn can_write(&self) -> Result<(), ProposeError> {
-        if let Some(fault) = self.fault() {
-            return Err(ProposeError::Refused(format!("this node is faulted: {fault}")));
-        }
-        let (what, condition) = match (self.0.log.has_space(), self.0.log.is_deleted()) {
-            (true, _) => return Ok(()),
-            (false, true) => ("a file of the Raft log was deleted", NodeCondition::LogDeleted),
-            (false, false) => ("the disk is nearly full", NodeCondition::DiskFull),
-        };
-        Err(ProposeError::Refused(format!("{what}: {}", condition.verdict().remedy)))
-    }
-
     /// Returns the term in which this node leads, if a quorum has acknowledged that within an election timeout, and no
     /// later leader has contacted this node.
     pub fn leader_term(&self) -> Option<u64> {
@@ -412,19 +116,6 @@ impl Raft {
         MetricsWatcher(self.0.openraft.metrics())
     }
 
-    pub fn data_dir(&self) -> &std::path::Path {
-        &self.0.options.data_dir
-    }
-
-    pub fn disk(&self) -> &holdfast_base::runtime::Disk {
-        &self.0.runtime.disk
-    }
-
-    /// Calls `observer`, which must not block, with the duration of each sync of the log.
-    pub fn observe_syncs(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
-        self.0.log.observe_syncs(observer);
-    }
-
     /// Returns the duration of the log's running disk operation; zero if there is none.
     pub fn current_io_duration(&self) -> Duration {
         self.0.log.current_io_duration()
@@ -500,21 +191,6 @@ impl Raft {
         let metrics = self.0.openraft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().nodes().all(|(id, _)| *id == metrics.id)
-    }
-
-    /// Makes this node the only voter of a new Raft cluster. Does nothing if there is a membership already.
-    pub async fn initialize(&self, address: &str) -> Result<(), String> {
-        if self.has_members() {
-            return Ok(());
-        }
-        let me = self.own_member(address);
-        let members = BTreeMap::from([(self.0.identity.incarnation(), me)]);
-        self.0.openraft.initialize(members).await.map_err(|error| error.to_string())
-    }
-
-    pub(crate) fn own_member(&self, address: &str) -> Member {
-        let identity = &self.0.identity;
-        Member { label: identity.label(), address: address.to_string(), public_key: identity.public_key() }
     }
 
     /// Returns the members, by label.
@@ -594,19 +270,6 @@ impl Raft {
             || self
                 .log_end()
                 .is_some_and(|end| end.index.saturating_sub(lag) >= self.0.past_end.load(Ordering::Relaxed))
-    }
-
-    /// Closes all connections of a removed member.
-    pub fn evict(&self, incarnation: Incarnation) {
-        self.0.transport.evict(incarnation);
-    }
-
-    /// Sets whether this node may lead permanently, which means that it is unsealed and can audit. Informs the other
-    /// members if this, or the state of the node's disk, has changed since the last call.
-    pub fn set_leader_eligibility(&self, unsealed: bool, audits: bool) {
-        self.0.fit.store(unsealed && audits, Ordering::SeqCst);
-        self.0.openraft.runtime_config().elect(self.stands_at_once());
-        self.0.transport.set_unfit_conditions(crate::conditions::unfit(self, !unsealed, !audits));
     }
 }
 

@@ -7,7 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::VersionedValue;
+use crate::types::VersionedValue;
 
 /// The sum modulo 2^256 of the pairs' BLAKE3 hashes, least significant word first.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -15,16 +15,16 @@ pub struct SetHash([u64; 4]);
 
 impl SetHash {
     /// Returns the content hash of a set with one pair.
-    pub(super) fn from_pair(key: &[u8], value: &[u8]) -> SetHash {
+    pub(crate) fn from_pair(key: &[u8], value: &[u8]) -> SetHash {
         SetHash(to_words(hash_pair(key, value).as_bytes()))
     }
 
-    pub(super) fn plus(mut self, other: SetHash) -> SetHash {
+    pub(crate) fn plus(mut self, other: SetHash) -> SetHash {
         self.add(&other.0);
         self
     }
 
-    pub(super) fn minus(mut self, other: SetHash) -> SetHash {
+    pub(crate) fn minus(mut self, other: SetHash) -> SetHash {
         self.subtract(&other.0);
         self
     }
@@ -78,7 +78,7 @@ impl Hashes {
     }
 
     /// Removes a pair that was added before.
-    pub(super) fn remove(&mut self, key: &[u8], found: &VersionedValue) {
+    pub(crate) fn remove(&mut self, key: &[u8], found: &VersionedValue) {
         let (content, revisions) = hash_elements(key, found);
         self.content.subtract(&content);
         self.revisions.subtract(&revisions);

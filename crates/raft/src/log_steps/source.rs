@@ -9,9 +9,9 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
-use super::{HashedPosition, Position, ReplicatedStep, is_replicated};
 use crate::Raft;
 use crate::command::{CommandBody, Write};
+use crate::sites::{HashedPosition, Position, ReplicatedStep, is_replicated};
 use crate::state::SetHash;
 use crate::state::site::CommandId;
 use crate::types::Entry;

@@ -6,9 +6,9 @@ use std::io;
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
-use super::ReplicatedStep;
 use crate::Raft;
 use crate::command::{Batch, CommandBody};
+use crate::sites::ReplicatedStep;
 use crate::state::site::CommandId;
 use holdfast_base::records::schema::Kind;
 

@@ -1,0 +1,42 @@
+//! Takes a checkpoint on request, as the source of a snapshot.
+
+use std::time::Duration;
+
+use crate::Raft;
+
+/// Deadline of a checkpoint, which hashes all new files.
+const CHECKPOINT_DEADLINE: Duration = Duration::from_secs(50);
+
+/// Interval at which the new checkpoint is looked for.
+const CHECKPOINT_POLL: Duration = Duration::from_millis(10);
+
+impl Raft {
+    /// Takes a checkpoint that includes every write acknowledged before this call.
+    ///
+    /// # Errors
+    /// If there is no leader, or no space.
+    pub async fn checkpoint_now(&self) -> Result<crate::snapshot::Checkpoint, String> {
+        let index = self.read_index().await.map_err(|error| error.to_string())?;
+        let failures = self.state().checkpoints_without_space();
+        let taken = async {
+            loop {
+                let newest = self.inner().openraft.get_snapshot().await.map_err(|error| error.to_string())?;
+                if let Some(newest) =
+                    newest.filter(|newest| newest.meta.last_log_id.is_some_and(|id| id.index >= index))
+                {
+                    return Ok(newest.snapshot);
+                }
+                if self.state().checkpoints_without_space() > failures {
+                    let node = self.identity().label();
+                    return Err(format!("no space for a snapshot on the disk of {node}: free or add space there"));
+                }
+                self.inner().openraft.trigger().snapshot().await.map_err(|error| error.to_string())?;
+                // This loop waits with a pause instead of a notification, because each query of Raft's state causes
+                // notifications itself.
+                tokio::time::sleep(CHECKPOINT_POLL).await;
+            }
+        };
+        let taken = tokio::time::timeout(CHECKPOINT_DEADLINE, taken).await;
+        taken.unwrap_or_else(|_| Err("could not take a checkpoint in time: check the free disk space".into()))
+    }
+}
