@@ -82,6 +82,10 @@ impl Cluster {
         wait_until("the active node knows of the seal", || !self.is_fit(node)).await;
     }
 
+    async fn demote(&self, label: &str) -> Result<(), Error> {
+        self.active.set_voter_status(&self.unsealed, &request(&json!({ "server_id": label })), false).await.map(drop)
+    }
+
     /// Adds a learner that never answers.
     async fn add_lost_learner(&self, incarnation: Incarnation, label: &str) {
         let member = Member { label: label.into(), address: "lost:8201".into(), public_key: [7; 32] };
@@ -286,6 +290,18 @@ async fn two_removals_at_once_leave_an_unsealed_voter() {
     cluster.seal(&cluster.join_as_voter("c").await).await;
     let removed = tokio::join!(active.remove_from_membership(id(&other)), active.remove_from_membership(id(active)));
     assert!(matches!(removed, (Ok(()), Err(ProposeError::Refused(_)))), "{removed:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_unsealed_voter_is_not_demoted_but_a_sealed_one_is() {
+    let cluster = Cluster::with_one_node().await;
+    let other = cluster.join_as_voter("b").await;
+    cluster.seal(&other).await;
+    let refusal = cluster.demote("a").await.unwrap_err().to_string();
+    assert!(refusal.contains("there would be no active node"), "{refusal}");
+    cluster.demote("b").await.unwrap();
+    wait_until("the sealed node has no vote", || cluster.is_voter(id(&other)) == Some(false)).await;
+    assert_eq!(cluster.is_voter(id(&cluster.active)), Some(true));
 }
 
 #[tokio::test(start_paused = true)]

@@ -195,7 +195,7 @@ impl Node {
         }
     }
 
-    async fn check_fit_voter_without(&self, member: &MemberStatus) -> Result<()> {
+    pub(crate) async fn check_fit_voter_without(&self, member: &MemberStatus) -> Result<()> {
         wait_for_voters(|| !self.is_last_fit_member(member.incarnation)).await.map_err(|_| {
             Error::invalid(format!(
                 "without {:?} there would be no active node: the other voters are sealed, down or cannot audit. Unseal \

@@ -146,6 +146,7 @@ impl Node {
                 return Err(Error::invalid("the last voter cannot be demoted"));
             }
             self.check_quorum_without(member).await?;
+            self.check_fit_voter_without(member).await?;
             if member.incarnation == self.raft.identity().incarnation() && self.try_step_down().await {
                 // The new leader demotes this node.
                 return Err(Error::Standby);
