@@ -188,6 +188,16 @@ async fn a_node_that_asks_to_join_as_a_non_voter_is_not_promoted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_node_with_the_name_of_a_demoted_one_votes() {
+    let cluster = Cluster::with_one_node().await;
+    let old = cluster.join_as_voter("b").await;
+    cluster.demote("b").await.unwrap();
+    cluster.active.remove_member(&cluster.unsealed, "b").await.unwrap();
+    cluster.run_jobs_until("the node is removed", || cluster.active.removal_index(id(&old)).is_some()).await;
+    cluster.join_as_voter("b").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_non_voter_that_drops_out_is_added_again_unless_it_was_removed() {
     let cluster = Cluster::with_one_node().await;
     let node = id(&cluster.join("b", true).await);

@@ -1,6 +1,6 @@
 //! Non-voters: members that have all data and serve requests, but do not count for the quorum. If an operator has
-//! promoted or demoted a node, this is stored under its name. Otherwise the node's configuration or its join request
-//! decides.
+//! promoted or demoted a member, this is stored under its name, and holds for a node that replaces it. Otherwise the
+//! node's configuration or its join request decides.
 
 use std::time::Duration;
 
@@ -81,15 +81,20 @@ pub(crate) async fn should_become_voter(node: &Node, unsealed: &UnsealedKeys, le
     txn.raw_txn().allow_disk_reserve();
     let name = format!("{PREFIX}{}", learner.label);
     let known: Option<VoterStatus> = settings::get(&mut txn, &name).await?;
-    let votes = match &known {
-        Some(known) => known.votes,
+    // The record's node may have been removed, and a restore may have brought back an outdated record.
+    let is_replaced = |known: &VoterStatus| {
+        node.raft.members().iter().any(|old| old.incarnation == known.incarnation && old.voter == known.votes)
+    };
+    let votes = match known {
+        Some(known) if known.incarnation == learner.incarnation => return Ok(known.votes),
+        Some(known) if is_replaced(&known) => known.votes,
         // If the node does not answer, the next round asks again.
-        None => match node.fetch_node_info_within(learner.incarnation, ANSWER_WAIT).await {
+        _ => match node.fetch_node_info_within(learner.incarnation, ANSWER_WAIT).await {
             Some(peer_info) => !peer_info.non_voter,
             None => return Ok(false),
         },
     };
-    if !votes && known.is_none_or(|known| known.incarnation != learner.incarnation) {
+    if !votes {
         settings::put(&mut txn, &name, &VoterStatus::from_member(learner, false));
         node.state.commit(txn).await?;
     }
