@@ -463,9 +463,15 @@ async fn a_lease_has_one_renewal_at_a_time() {
     let node = LocalNode::start().await;
     let _iam = mount_aws(&node).await;
     let lease = create_user(&node, &node.root).await.expect("credentials");
-    let renew = async || node.call(Update, "sys/leases/renew", &node.root, json!({ "lease_id": lease })).await.err();
-    let errors = race(Point::Hold("lease-renewal"), 0, renew(), renew()).await.expect("a race");
-    assert!(matches!(errors, (None, Some(Error::Unavailable(_)))), "{errors:?}");
+    let renew = |ttl: &str| node.write("sys/leases/renew", json!({ "lease_id": lease, "increment": ttl }));
+    let mut second = Box::pin(renew("5h"));
+    // Nothing may happen in this time, which is longer than all attempts of a request that conflicts.
+    let wait = tokio::time::timeout(Duration::from_secs(3), &mut second);
+    let (_, waited) = race(Point::Hold("lease-renewal"), 0, renew("1h"), wait).await.expect("a race");
+    assert!(waited.is_err(), "the second renewal waits for the first");
+    second.await;
+    let found = node.call(Update, "sys/leases/lookup", &node.root, json!({ "lease_id": lease })).await;
+    assert!(json!(found.expect("a lease").data)["ttl"].as_u64() > Some(4 * 3600));
 }
 
 /// A clock that has skipped this number of seconds.

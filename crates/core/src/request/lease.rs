@@ -143,8 +143,28 @@ impl Core {
         self.access.time.for_deletion()
     }
 
+    /// Reads a lease that has not ended, in a new transaction. Also returns the present time.
+    async fn read_live_lease(
+        &self,
+        unsealed: &UnsealedKeys,
+        namespace: NamespaceId,
+        id: &str,
+    ) -> Result<(BarrierTxn, Lease, UnixTime)> {
+        let mut txn = self.state.begin_job(unsealed, namespace, self.node.active_term().ok_or(Error::Standby)?);
+        let owner = self.mounts.namespaces.require(unsealed, namespace).await?;
+        owner.require_unlocked()?;
+        owner.expect_unchanged(&mut txn);
+        let Some(lease) = store::get(&mut txn, id).await? else { return Err(Error::invalid("lease not found")) };
+        let is_revoked = self.access.is_lease_revoked(unsealed, namespace, id, &lease).await?;
+        let now = self.lease_time();
+        if is_revoked || lease.expires <= now || store::is_revocation_requested(&mut txn, id, &lease).await? {
+            return Err(Error::invalid("lease expired"));
+        }
+        Ok((txn, lease, now))
+    }
+
     /// Renews a lease for `increment`; zero means its first duration. The engine extends the secret before the new
-    /// expiry is committed. Until then, the claim prevents that the lease is ended.
+    /// expiry is committed. Until then, the lock delays the end of the lease and other renewals.
     pub(crate) async fn renew_engine_lease(
         &self,
         unsealed: &UnsealedKeys,
@@ -152,21 +172,17 @@ impl Core {
         id: &str,
         increment: Duration,
     ) -> Result<Response> {
-        let claim = self.leases.locks.try_lock(id);
-        let mut txn = self.state.begin_job(unsealed, namespace, self.node.active_term().ok_or(Error::Standby)?);
-        let owner = self.mounts.namespaces.require(unsealed, namespace).await?;
-        owner.require_unlocked()?;
-        owner.expect_unchanged(&mut txn);
-        let Some(old) = store::get(&mut txn, id).await? else { return Err(Error::invalid("lease not found")) };
-        let is_revoked = self.access.is_lease_revoked(unsealed, namespace, id, &old).await?;
-        let now = self.lease_time();
-        if is_revoked || old.expires <= now || store::is_revocation_requested(&mut txn, id, &old).await? {
-            return Err(Error::invalid("lease expired"));
-        }
-        if claim.is_none() {
-            mark("renewal-of-claimed-lease");
-            return Err(Error::Conflict);
-        }
+        let _lock = match self.leases.locks.try_lock(id) {
+            Some(lock) => lock,
+            None => {
+                // The client of an ended lease need not wait for its revocation.
+                self.read_live_lease(unsealed, namespace, id).await?;
+                mark("renewal-of-claimed-lease");
+                let lock = tokio::time::timeout(limits::OUTSIDE, self.leases.locks.lock(id)).await;
+                lock.map_err(|_| Error::Unavailable("other renewals of this lease take too long".into()))?
+            }
+        };
+        let (mut txn, old, now) = self.read_live_lease(unsealed, namespace, id).await?;
         if !old.renewable {
             return Err(Error::invalid("lease is not renewable"));
         }

@@ -2,11 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use tokio::sync::Notify;
+
 use holdfast_base::sync::Mutex;
 
-/// Ids of the locked leases.
 #[derive(Default)]
-pub struct LeaseLocks(Mutex<BTreeSet<String>>);
+pub struct LeaseLocks {
+    /// Ids of the locked leases.
+    locked: Mutex<BTreeSet<String>>,
+    released: Notify,
+}
 
 /// Lock on a lease. Dropping it unlocks the lease.
 pub struct LeaseGuard<'a> {
@@ -17,14 +22,26 @@ pub struct LeaseGuard<'a> {
 impl LeaseLocks {
     /// Locks the lease; `None` if it is locked already.
     pub fn try_lock(&self, id: &str) -> Option<LeaseGuard<'_>> {
-        let is_free = self.0.lock().insert(id.to_string());
+        let is_free = self.locked.lock().insert(id.to_string());
         is_free.then(|| LeaseGuard { locks: self, id: id.to_string() })
+    }
+
+    /// Waits until the lease is free, and locks it.
+    pub async fn lock(&self, id: &str) -> LeaseGuard<'_> {
+        loop {
+            let released = self.released.notified();
+            if let Some(guard) = self.try_lock(id) {
+                return guard;
+            }
+            released.await;
+        }
     }
 }
 
 impl Drop for LeaseGuard<'_> {
     fn drop(&mut self) {
-        self.locks.0.lock().remove(&self.id);
+        self.locks.locked.lock().remove(&self.id);
+        self.locks.released.notify_waiters();
     }
 }
 
