@@ -26,6 +26,9 @@ use crate::world::clock::EPOCH;
 use crate::world::node::Node;
 use crate::world::simulated::WorldSettings;
 
+/// A node follows the majority if its clock is wrong by more than this.
+const CORRECTED_ERROR_NS: u64 = 3_500_000_000;
+
 /// Runs `scenario` with `seed` and writes the line of each event to `output`. A process may do this only once, because
 /// process-wide state of one run must not affect another run. Log lines of the servers from the level `log` on go to
 /// standard error, and their journals to the file `bundle`. Also returns the places that the run reached.
@@ -139,7 +142,13 @@ fn run_and_check(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &
     let end_ns = trace.now().as_nanos() as u64;
     let (events, sites) = (trace.checker_events(), scenario.sites);
     // One node creates a token, and another one judges it.
-    let offsets: Vec<i64> = cluster.nodes().iter().flat_map(|node| node.small_clock_offsets()).collect();
+    let mut offsets: Vec<i64> = cluster.nodes().iter().flat_map(|node| node.small_clock_offsets()).collect();
+    // The majority corrects larger errors of a minority.
+    let is_large = |offset: &i64| offset.unsigned_abs() > CORRECTED_ERROR_NS;
+    let wrong = cluster.nodes().iter().filter(|node| node.small_clock_offsets().iter().any(is_large)).count();
+    if 2 * wrong < cluster.nodes().len() {
+        offsets.retain(|offset| !is_large(offset));
+    }
     let evidence = Evidence {
         clock_error_ns: offsets
             .iter()

@@ -63,7 +63,7 @@ async fn send_archive(
 ) -> io::Result<()> {
     let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
     let extent = contents.state_size().await?;
-    let mut writer = Writer::begin(&archive_meta(core, unsealed, &contents, extent), core.access.time.for_backups());
+    let mut writer = Writer::begin(&archive_meta(core, unsealed, &contents, extent), core.access.time.for_access());
     let mut length = 0;
     let mut read = contents.write_page(Vec::new(), Vec::new(), put_record).await?;
     let mut spare = Vec::new();

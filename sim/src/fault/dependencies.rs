@@ -153,7 +153,6 @@ impl Dependency {
         Some(match (self.name, failure) {
             ("server-log", _) => "a broken log cannot name itself",
             (_, Slow) | ("backup-folder", Late) => "a slow call that succeeds is no failure",
-            (_, Offset(-59..60)) => "an error below a minute is not detected",
             ("backup-folder" | "audit-file", Deleted) => "the node creates new files",
             ("audit-file", NoInodes) => "an open file needs no new inode",
             (_, UsedUp) => "no connection reaches the metrics, so only the log and the journal name the part",

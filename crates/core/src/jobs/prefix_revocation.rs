@@ -188,10 +188,9 @@ pub(crate) async fn prefix_cutoff(
     Ok(latest.max(revocation_cutoff(core)))
 }
 
-/// Returns the present time for a revocation. Tokens are dated by the system clock, unless most members are ahead of it.
-/// The clock of leases follows those members and has no jumps, so it is the later of the two.
+/// Returns the present time for a revocation.
 pub(crate) fn revocation_cutoff(core: &Core) -> UnixTime {
-    core.runtime.clock.now().max(core.lease_time())
+    core.access.time.for_revocation()
 }
 
 /// Returns the lease id of a token, without the suffix of its namespace.

@@ -73,8 +73,7 @@ fn report_conditions(core: &Core) {
             | NodeCondition::DiskFull
             | NodeCondition::DiskStuck
             | NodeCondition::DamagedSnapshot => (Part::DataDisk, None),
-            NodeCondition::WrongClock => (Part::Clock, None),
-            // The devices, the seals and the other members report the causes of the other conditions.
+            // The devices, the seals, the probes and the other members report the causes of the other conditions.
             _ => continue,
         };
         let verdict = condition.verdict();

@@ -11,6 +11,7 @@ use super::recorder::{READ_DEADLINE, millis};
 use crate::Core;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::telemetry::LogThrottle;
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_raft::conditions::NodeCondition;
 use holdfast_raft::transport::MessageKind;
 use holdfast_raft::types::Incarnation;
@@ -20,8 +21,12 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 const PROBE_DEADLINE: Duration = Duration::from_secs(3);
 
-/// Number of probes with a wrong clock after which the node has that condition. All clocks may be corrected at once.
+/// Number of probes with a wrong clock after which the node reports it. All clocks may be corrected at once.
 const WRONG_ROUNDS: u32 = 3;
+
+/// A node whose clock is wrong by this much avoids leading, because its logs and certificate checks use that clock. A smaller
+/// error only shifts the time of expiries.
+const WRONG_SECONDS: u64 = 60;
 
 /// Time for sending a whole journal, after the member has read it.
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(20);
@@ -72,12 +77,20 @@ pub(super) async fn probe_members(core: Core) {
         tokio::time::sleep(PROBE_INTERVAL).await;
         // A standby must have seen the time before a jump, or it would believe the jump when it takes over.
         core.lease_time();
-        let seconds = core.access.time.skew().majority_ms / 1000;
-        wrong_rounds = if seconds == 0 { 0 } else { wrong_rounds.wrapping_add(1) };
-        if wrong_rounds >= WRONG_ROUNDS && throttle.allows(&core.runtime.clock, "") {
-            tracing::error!(seconds, "most members have another time: correct this node's clock; it avoids leading");
+        let seconds = core.access.time.error_ms() / 1000;
+        wrong_rounds = if seconds == 0 { 0 } else { wrong_rounds.saturating_add(1) };
+        let is_wrong = wrong_rounds >= WRONG_ROUNDS;
+        if is_wrong {
+            let verdict = NodeCondition::WrongClock.verdict();
+            core.metrics.report_dependency_failure(Part::Clock, verdict.name, &verdict.summary);
+            if throttle.allows(&core.runtime.clock, "") {
+                tracing::error!(
+                    seconds,
+                    "most members have another time: correct this node's clock; expiry follows theirs"
+                );
+            }
         }
-        core.raft.report_condition(NodeCondition::WrongClock, wrong_rounds >= WRONG_ROUNDS);
+        core.raft.report_condition(NodeCondition::WrongClock, is_wrong && seconds.unsigned_abs() >= WRONG_SECONDS);
         start_probes(&core);
     }
 }
@@ -91,9 +104,9 @@ pub(crate) async fn confirm_clock(core: &Core) {
 
 fn start_probes(core: &Core) -> Vec<JoinHandle<()>> {
     let (mut members, mut probes) = (core.raft.member_map(), Vec::new());
-    // No probe would ever replace the offsets of removed members.
+    // No probe would ever replace the times of removed members.
     if members.len() == 1 {
-        core.access.time.forget_offsets();
+        core.access.time.forget_members();
     }
     for peer in core.raft.transport().peers() {
         if peer.connected
@@ -103,7 +116,7 @@ fn start_probes(core: &Core) -> Vec<JoinHandle<()>> {
         }
     }
     members.remove(&core.raft.identity().incarnation());
-    members.into_keys().for_each(|silent| record_offset(core, silent, None));
+    members.into_keys().for_each(|silent| record_time(core, silent, None));
     probes
 }
 
@@ -114,16 +127,18 @@ async fn probe(core: Core, member: Incarnation, node_id: String) {
     // The sampler misses a connection that breaks and is replaced at once.
     if answer.is_err() {
         core.journal.record(Event::ProbeFailed { peer: node_id, waited_ms: millis(round_trip) });
-        return record_offset(&core, member, None);
+        return record_time(&core, member, None);
     }
     let Some(time) = answer.ok().and_then(|bytes| <[u8; 8]>::try_from(&bytes[..]).ok()) else { return };
-    let own_time = core.journal.time_ms().saturating_sub_unsigned(millis(round_trip / 2));
-    let offset_ms = i64::from_be_bytes(time).saturating_sub(own_time);
-    core.journal.observe_probe(node_id, round_trip, offset_ms);
-    record_offset(&core, member, Some(offset_ms));
+    let time_ms = i64::from_be_bytes(time).saturating_add_unsigned(millis(round_trip / 2));
+    core.journal.observe_probe(node_id, round_trip, time_ms.saturating_sub(core.journal.time_ms()));
+    // A process that was suspended meanwhile cannot tell the age of the answer.
+    if round_trip < PROBE_DEADLINE {
+        record_time(&core, member, Some(time_ms));
+    }
 }
 
-fn record_offset(core: &Core, member: Incarnation, offset_ms: Option<i64>) {
+fn record_time(core: &Core, member: Incarnation, time_ms: Option<i64>) {
     let members = Vec::from_iter(core.raft.member_map().into_keys());
-    core.access.time.record_offset((&members, core.raft.leader()), member, offset_ms);
+    core.access.time.record_time((&members, core.raft.leader()), member, time_ms);
 }

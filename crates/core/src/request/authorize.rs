@@ -171,7 +171,7 @@ pub(crate) struct AccessRequest<'a> {
 pub struct AccessControl {
     pub(in crate::request) runtime: Runtime,
     pub(in crate::request) state: SharedState,
-    pub time: ClusterTime,
+    pub time: Arc<ClusterTime>,
     pub(crate) entities: Arc<EntityCache>,
     tokens: View<Entry>,
     pub(crate) policies: View<PolicyRecord>,
@@ -196,7 +196,7 @@ impl AccessControl {
         let policies = measured_view(PolicyRecord::decode, measure_policy, runtime.limits.view_bytes);
         let acls = AclCache(Mutex::new(WeightedCache::new(runtime.limits.acl_rules)));
         AccessControl {
-            time: ClusterTime::new(runtime.clock.clone()),
+            time: Arc::clone(&state.time),
             runtime,
             state,
             entities,

@@ -220,7 +220,7 @@ impl ClientLimits {
         role: &str,
         most: u64,
     ) -> Result<u64> {
-        let (state, now, mut count) = (self.state.replicated(), self.runtime.clock.now(), 0);
+        let (state, now, mut count) = (self.state.replicated(), self.state.time.for_access(), 0);
         // Leases of secrets have no role.
         if role.is_empty() {
             let mut pages = match namespace {

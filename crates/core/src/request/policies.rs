@@ -61,7 +61,7 @@ impl AccessControl {
         page: usize,
     ) -> Result<bool> {
         // A jump of the clock must delete nothing.
-        let now = self.runtime.clock.now().min(lease_time);
+        let now = self.time.for_access().min(lease_time);
         let mut txn = self.state.begin_job(unsealed, NamespaceId::ROOT, term);
         let from = schema::key(schema::Kind::PolicyExpiry, b"");
         let until = expiry_key(UnixTime(now.0.saturating_add(1)), "");

@@ -192,7 +192,7 @@ impl Core {
         }
         let identity = self.identity_mount(unsealed, txn.namespace()).await?;
         let mut data = MountView::new(txn, identity.namespace, &identity.uuid);
-        let now = self.runtime.clock.now();
+        let now = self.state.time.for_access();
         for name in data.list(ENDS, "", SWEPT).await? {
             let Some((seconds, id)) = name.split_once('.') else { continue };
             if seconds.parse().is_ok_and(|seconds: i64| seconds < now.seconds()) {
@@ -314,7 +314,7 @@ impl Core {
         let mut data = MountView::new(txn, identity.namespace, &identity.uuid);
         let place = format!("{WAITING}{id}");
         let waiting: Option<PendingLogin> = record::get(&mut data, &place).await?;
-        let waiting = waiting.filter(|waiting| waiting.until > self.runtime.clock.now());
+        let waiting = waiting.filter(|waiting| waiting.until > self.state.time.for_access());
         let waiting = waiting.ok_or_else(|| Error::invalid("invalid request ID"))?;
         let passed = self.check_factors(unsealed, txn, &waiting.entity, &waiting.wanted, &given).await?;
         let mut data = MountView::new(txn, identity.namespace, &identity.uuid);

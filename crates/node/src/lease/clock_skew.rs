@@ -1,75 +1,71 @@
-//! How far this node's clock is from those of the other members.
+//! Finds the time of the majority of the members.
+//!
+//! Each clock is kept as its *origin*: its time when this node's boot clock was zero, in milliseconds. So a change of this
+//! node's system clock does not change what the node knows of the others.
 
 use std::collections::BTreeMap;
 
-use holdfast_base::sync::Mutex;
 use holdfast_raft::types::Incarnation;
 
-/// Smaller differences are ordinary.
-const SKEW_MIN_MS: i64 = 60_000;
+/// Clocks that differ by less agree. A slow link can falsify a comparison by half of this.
+pub(super) const SKEW_MIN_MS: u64 = 3000;
 
 /// A standby accepts tokens for at most this time after the active node has begun to refuse them.
 const BEHIND_LEADER_MS: i64 = 5000;
 
 #[derive(Default)]
-pub struct ClockSkew {
-    /// The time of each other member that answers, minus this node's.
-    offsets_ms: Mutex<BTreeMap<Incarnation, i64>>,
-    verdict: Mutex<SkewVerdict>,
+pub(super) struct ClockSkew {
+    /// The origin of each other member that answers.
+    origins: BTreeMap<Incarnation, i64>,
+    pub(super) verdict: SkewVerdict,
 }
 
-/// The offsets are 0 unless they are large.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SkewVerdict {
-    /// By how much a majority of the members is ahead of this node, or behind it if negative.
-    pub majority_ms: i64,
-    /// The offset of the latest time that a quorum has reached, if that is behind. A silent member confirms no time.
-    pub confirmed_ms: i64,
-    /// Whether a quorum has the time of `majority_ms`.
-    pub is_agreed: bool,
-    pub is_behind_leader: bool,
+pub(super) struct SkewVerdict {
+    /// The origin of the majority's time, if it is known.
+    pub(super) majority: Option<i64>,
+    /// The origin of the latest time that a quorum has reached. A silent member confirms no time.
+    pub(super) reached: Option<i64>,
+    /// Whether a quorum has the time of `majority`.
+    pub(super) is_agreed: bool,
+    pub(super) is_behind_leader: bool,
 }
 
 impl ClockSkew {
-    pub fn verdict(&self) -> SkewVerdict {
-        *self.verdict.lock()
-    }
-
-    pub fn clear(&self) {
-        let mut offsets = self.offsets_ms.lock();
-        offsets.clear();
-        *self.verdict.lock() = SkewVerdict::default();
-    }
-
-    /// `members` includes this node. `offset_ms` is `None` if the member does not answer.
-    pub fn record(
-        &self,
+    /// `members` includes this node, whose origin is `own`. `origin` is `None` if the member does not answer.
+    pub(super) fn record(
+        &mut self,
         (members, leader): (&[Incarnation], Option<Incarnation>),
+        own: i64,
         member: Incarnation,
-        offset_ms: Option<i64>,
+        origin: Option<i64>,
     ) -> SkewVerdict {
-        let mut offsets = self.offsets_ms.lock();
-        offsets.retain(|known, _| *known != member && members.contains(known));
-        offsets.extend(offset_ms.map(|offset| (member, offset)));
-        let mut known = Vec::from_iter(offsets.values().copied().chain([0]));
-        known.sort_unstable_by_key(|offset| std::cmp::Reverse(*offset));
-        let quorum = members.len() / 2 + 1;
-        let ahead = known.get(quorum - 1).filter(|ms| **ms >= SKEW_MIN_MS);
-        let behind = known.iter().rev().nth(quorum - 1).filter(|ms| **ms <= -SKEW_MIN_MS);
-        let count_near =
-            |offset: i64| known.iter().filter(|ms| ms.saturating_sub(offset).saturating_abs() < SKEW_MIN_MS).count();
-        // The silence of a member does not correct this node's clock. The last verdict holds while another member confirms it.
-        let last = Some(self.verdict().majority_ms).filter(|ms| count_near(*ms) > 0 && count_near(0) < quorum);
-        let majority_ms = ahead.or(behind).copied().or(last).unwrap_or(0);
-        let confirmed = known.get(quorum - 1).or(known.last()).filter(|ms| **ms <= -SKEW_MIN_MS);
-        let verdict = SkewVerdict {
-            majority_ms,
-            confirmed_ms: confirmed.copied().unwrap_or(0),
-            is_agreed: count_near(majority_ms) >= quorum,
-            is_behind_leader: leader.and_then(|leader| offsets.get(&leader)).is_some_and(|ms| *ms >= BEHIND_LEADER_MS),
+        self.origins.retain(|known, _| *known != member && members.contains(known));
+        self.origins.extend(origin.map(|origin| (member, origin)));
+        let latest_first = |own: i64| {
+            let mut all = Vec::from_iter(self.origins.values().copied().chain([own]));
+            all.sort_unstable_by_key(|origin| std::cmp::Reverse(*origin));
+            all
         };
-        *self.verdict.lock() = verdict;
-        verdict
+        let (known, quorum) = (latest_first(own), members.len() / 2 + 1);
+        let agree = |first: i64, second: i64| first.abs_diff(second) < SKEW_MIN_MS;
+        let count_near = |origin: i64| known.iter().filter(|other| agree(**other, origin)).count();
+        let ahead = known.get(quorum - 1).filter(|origin| **origin > own);
+        let behind = known.iter().rev().nth(quorum - 1).filter(|origin| **origin < own);
+        let majority = (ahead.or(behind).copied().filter(|origin| !agree(*origin, own)))
+            .or((count_near(own) >= quorum).then_some(own))
+            // The silence of a member does not correct a clock. The last verdict holds while one clock confirms it.
+            .or(self.verdict.majority.filter(|last| count_near(*last) > 0));
+        let used = majority.unwrap_or(own);
+        let corrected = latest_first(used);
+        let of_leader = leader.and_then(|leader| self.origins.get(&leader));
+        self.verdict = SkewVerdict {
+            majority,
+            reached: corrected.get(quorum - 1).or(corrected.last()).copied(),
+            is_agreed: count_near(used) >= quorum,
+            is_behind_leader: of_leader.is_some_and(|origin| origin.saturating_sub(used) >= BEHIND_LEADER_MS),
+        };
+        self.verdict
     }
 }
 
@@ -81,11 +77,12 @@ mod tests {
 
     #[test]
     fn a_wrong_clock_stays_known_while_one_member_confirms_it() {
-        for error in [HOUR, -HOUR] {
+        for error in [HOUR, -HOUR, 4000, -4000] {
             // The other member's answer that ends the verdict: a corrected clock, another time, or silence.
             for end in [Some(0), Some(2 * error), None] {
-                let skew = ClockSkew::default();
-                let record = |member, offset| skew.record((&[0, 1, 2], None), member, offset).majority_ms;
+                let mut skew = ClockSkew::default();
+                let mut record =
+                    |member, origin| skew.record((&[0, 1, 2], None), 0, member, origin).majority.unwrap_or(0);
                 assert_eq!([record(1, Some(error)), record(2, Some(error)), record(1, None)], [0, error, error]);
                 assert_eq!([record(2, end), record(2, Some(error))], [0, 0], "one member alone begins no verdict");
             }
@@ -94,21 +91,22 @@ mod tests {
 
     #[test]
     fn only_a_majority_corrects_a_clock_but_one_member_delays_deletions() {
-        for (offsets, expected) in [
-            ([Some(-HOUR), None], (0, -HOUR, false, false)),
-            ([Some(HOUR), None], (0, 0, false, true)),
-            ([Some(-HOUR), Some(0)], (0, 0, true, false)),
-            ([Some(-HOUR), Some(-2 * HOUR)], (-HOUR, -HOUR, false, false)),
-            ([Some(HOUR), Some(HOUR)], (HOUR, 0, true, true)),
-            ([Some(900), Some(900)], (0, 0, true, false)),
+        for (origins, expected) in [
+            ([Some(-HOUR), None], (None, -HOUR, false, false)),
+            ([Some(HOUR), None], (None, 0, false, true)),
+            ([Some(-HOUR), Some(0)], (Some(0), 0, true, false)),
+            ([Some(-HOUR), Some(-2 * HOUR)], (Some(-HOUR), -HOUR, false, false)),
+            ([Some(HOUR), Some(HOUR)], (Some(HOUR), HOUR, true, false)),
+            ([Some(4000), Some(4000)], (Some(4000), 4000, true, false)),
+            ([Some(900), Some(900)], (Some(0), 900, true, false)),
         ] {
-            let skew = ClockSkew::default();
-            skew.record((&[0, 1, 2], Some(1)), 2, Some(9 * HOUR));
-            for (member, offset) in [1, 2].into_iter().zip(offsets).rev() {
-                skew.record((&[0, 1, 2], Some(1)), member, offset);
+            let mut skew = ClockSkew::default();
+            skew.record((&[0, 1, 2], Some(1)), 0, 2, Some(9 * HOUR));
+            for (member, origin) in [1, 2].into_iter().zip(origins).rev() {
+                skew.record((&[0, 1, 2], Some(1)), 0, member, origin);
             }
-            let SkewVerdict { majority_ms, confirmed_ms, is_agreed, is_behind_leader } = skew.verdict();
-            assert_eq!((majority_ms, confirmed_ms, is_agreed, is_behind_leader), expected, "{offsets:?}");
+            let SkewVerdict { majority, reached, is_agreed, is_behind_leader } = skew.verdict;
+            assert_eq!((majority, reached.unwrap(), is_agreed, is_behind_leader), expected, "{origins:?}");
         }
     }
 }

@@ -1,13 +1,13 @@
-//! The clock by which leases and tokens expire.
+//! The clock by which leases and tokens expire. It is the system clock, unless that differs from the majority of the members.
 //!
-//! If the system clock jumps forward, by a mistake of an operator or of a time server, all leases and tokens would
-//! expire at once, and that cannot be undone. So a jump counts only after it has lasted for five minutes. Until then,
-//! time continues from before the jump.
+//! If all clocks jump forward, by a mistake of an operator or of a time server, all leases and tokens would end at once,
+//! and that cannot be undone. So the jobs accept a jump only after it has lasted for five minutes. Until then, their time
+//! continues from before the jump.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use super::clock_skew::{ClockSkew, SkewVerdict};
+use super::clock_skew::{ClockSkew, SKEW_MIN_MS};
 use holdfast_base::runtime::{Clock, UnixTime};
 use holdfast_base::sync::Mutex;
 use holdfast_raft::types::Incarnation;
@@ -20,7 +20,7 @@ const PROBATION: Duration = Duration::from_secs(300);
 
 /// The last readings of the node's clocks.
 #[derive(Default)]
-pub struct ExpiryClock(Mutex<Option<ClockReading>>);
+struct ExpiryClock(Mutex<Option<ClockReading>>);
 
 #[derive(Clone, Copy)]
 struct ClockReading {
@@ -30,48 +30,61 @@ struct ClockReading {
     jumped: Option<Duration>,
 }
 
+/// Stands for an unknown origin of the majority's time.
+const UNKNOWN: i64 = i64::MIN;
+
 /// The one source of the times by which tokens and leases expire. It knows this node's clock and those of the other members.
 pub struct ClusterTime {
     clock: Clock,
     steady: ExpiryClock,
-    skew: ClockSkew,
-    /// A copy of [`SkewVerdict::majority_ms`], which each request reads without a lock.
-    majority_ms: AtomicI64,
+    skew: Mutex<ClockSkew>,
+    /// Copies from the verdict of `skew`, which each request reads without a lock.
+    majority: AtomicI64,
+    is_behind_leader: AtomicBool,
     is_confirmed: AtomicBool,
+    /// The time of this node when the majority last corrected it back, in nanoseconds.
+    withdrawn_time: AtomicI64,
 }
 
 impl ClusterTime {
     pub fn new(clock: Clock) -> ClusterTime {
-        let (steady, skew, majority_ms, is_confirmed) = Default::default();
-        ClusterTime { clock, steady, skew, majority_ms, is_confirmed }
+        let (steady, skew, is_behind_leader, is_confirmed, withdrawn_time) = Default::default();
+        let majority = AtomicI64::new(UNKNOWN);
+        ClusterTime { clock, steady, skew, majority, is_behind_leader, is_confirmed, withdrawn_time }
     }
 
-    /// Returns the time by which a token is dated and refused: the later of this node's and that of most members.
+    /// Returns the time by which tokens, backups and the records of engines are dated and refused.
     pub fn for_access(&self) -> UnixTime {
-        self.shifted(self.majority_ms.load(Ordering::Relaxed).max(0))
+        self.corrected(self.clock.now())
     }
 
-    /// Returns the time by which a backup is dated: the earlier of this node's and that of most members. So no later token
-    /// has an earlier date.
-    pub fn for_backups(&self) -> UnixTime {
-        self.shifted(self.majority_ms.load(Ordering::Relaxed).min(0))
-    }
-
-    /// Like [`ExpiryClock::now`], but never far from most members: the system clock may have been wrong from the start.
+    /// Like [`ClusterTime::for_access`], but without the jumps of the last five minutes.
     pub fn for_leases(&self) -> UnixTime {
-        self.steady.time_from_readings(self.shifted(self.majority_ms.load(Ordering::Relaxed)), self.clock.boot())
+        self.steady.time_from_readings(self.for_access(), self.clock.boot())
     }
 
     /// Returns the time up to which jobs delete what has expired. That cannot be undone, so a quorum must have reached it.
     pub fn for_deletion(&self) -> UnixTime {
-        match self.skew().confirmed_ms {
-            0 => self.for_leases(),
-            behind_ms => self.for_leases().min(self.shifted(behind_ms)),
-        }
+        let (now, reached) = (self.for_leases(), self.skew.lock().verdict.reached);
+        reached.map(|origin| self.time_at(origin)).filter(|reached| differ(*reached, now)).map_or(now, |at| at.min(now))
     }
 
-    pub fn skew(&self) -> SkewVerdict {
-        self.skew.verdict()
+    /// Returns a time after which this node has dated no token and no lease.
+    pub fn for_revocation(&self) -> UnixTime {
+        let is_corrected = self.error_ms() != 0;
+        let withdrawn = UnixTime(if is_corrected { self.withdrawn_time.load(Ordering::Relaxed) } else { 0 });
+        self.for_access().max(self.for_leases()).max(withdrawn)
+    }
+
+    /// Returns by how much the majority is ahead of the system clock, or behind it if negative; 0 if they agree.
+    pub fn error_ms(&self) -> i64 {
+        let own = self.clock.now();
+        self.corrected(own).0.saturating_sub(own.0) / 1_000_000
+    }
+
+    /// Returns whether the active node may refuse tokens that this node would accept.
+    pub fn is_behind_leader(&self) -> bool {
+        self.is_behind_leader.load(Ordering::Relaxed)
     }
 
     /// Returns whether a quorum has agreed on the time since this node started.
@@ -79,15 +92,23 @@ impl ClusterTime {
         self.is_confirmed.load(Ordering::Relaxed)
     }
 
-    /// Takes the arguments of [`ClockSkew::record`].
-    pub fn record_offset(
+    /// Records the present time of a member, in milliseconds; `None` if it does not answer. `cluster` has all members, and
+    /// the leader.
+    pub fn record_time(
         &self,
         cluster: (&[Incarnation], Option<Incarnation>),
         member: Incarnation,
-        offset_ms: Option<i64>,
+        time_ms: Option<i64>,
     ) {
-        let verdict = self.skew.record(cluster, member, offset_ms);
-        self.majority_ms.store(verdict.majority_ms, Ordering::Relaxed);
+        let (mut skew, before) = (self.skew.lock(), self.for_access());
+        let (own_ms, boot_ms) = (self.clock.now().0 / 1_000_000, UnixTime(0).plus(self.clock.boot()).0 / 1_000_000);
+        let verdict = skew.record(cluster, own_ms - boot_ms, member, time_ms.map(|ms| ms.saturating_sub(boot_ms)));
+        self.majority.store(verdict.majority.unwrap_or(UNKNOWN), Ordering::Relaxed);
+        self.is_behind_leader.store(verdict.is_behind_leader, Ordering::Relaxed);
+        let after = self.for_access();
+        if after < before && differ(after, before) {
+            self.withdrawn_time.store(before.0, Ordering::Relaxed);
+        }
         if verdict.is_agreed && !self.is_confirmed.swap(true, Ordering::Relaxed) {
             // The earlier readings may be from a clock that was wrong at the start.
             *self.steady.0.lock() = None;
@@ -95,22 +116,32 @@ impl ClusterTime {
     }
 
     /// Returns to this node's own clock.
-    pub fn forget_offsets(&self) {
-        self.skew.clear();
-        self.majority_ms.store(0, Ordering::Relaxed);
+    pub fn forget_members(&self) {
+        let mut skew = self.skew.lock();
+        *skew = ClockSkew::default();
+        self.majority.store(UNKNOWN, Ordering::Relaxed);
+        self.is_behind_leader.store(false, Ordering::Relaxed);
     }
 
-    fn shifted(&self, offset_ms: i64) -> UnixTime {
-        UnixTime(self.clock.now().0.saturating_add(offset_ms.saturating_mul(1_000_000)))
+    fn corrected(&self, own: UnixTime) -> UnixTime {
+        match self.majority.load(Ordering::Relaxed) {
+            UNKNOWN => own,
+            origin => Some(self.time_at(origin)).filter(|majority| differ(*majority, own)).unwrap_or(own),
+        }
     }
+
+    /// Returns the present time of the clock with this origin.
+    fn time_at(&self, origin: i64) -> UnixTime {
+        UnixTime(origin.saturating_mul(1_000_000)).plus(self.clock.boot())
+    }
+}
+
+fn differ(first: UnixTime, second: UnixTime) -> bool {
+    first.abs_diff(second) >= Duration::from_millis(SKEW_MIN_MS)
 }
 
 impl ExpiryClock {
     /// Returns the time, without jumps of the last five minutes.
-    pub fn now(&self, clock: &Clock) -> UnixTime {
-        self.time_from_readings(clock.now(), clock.boot())
-    }
-
     fn time_from_readings(&self, wall: UnixTime, boot: Duration) -> UnixTime {
         let mut seen = self.0.lock();
         let before = seen.unwrap_or(ClockReading { wall, boot, jumped: None });
@@ -136,16 +167,40 @@ impl ExpiryClock {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use holdfast_base::runtime::clock::ClockSource;
+
+    const NOW: i64 = 1_000_000;
+
+    /// Stands still, and is wrong by this number of seconds.
+    struct WrongClock(Arc<AtomicI64>);
+
+    impl ClockSource for WrongClock {
+        fn now(&self) -> UnixTime {
+            UnixTime((NOW + self.0.load(Ordering::Relaxed)) * 1_000_000_000)
+        }
+
+        fn boot(&self) -> Duration {
+            Duration::from_secs(500)
+        }
+    }
 
     #[test]
-    fn a_node_whose_clock_is_behind_refuses_tokens_by_the_time_of_the_majority() {
-        let (clock, hour) = (holdfast_base::runtime::Runtime::real().clock, Duration::from_secs(3600));
-        let (time, before) = (ClusterTime::new(clock.clone()), clock.now());
-        time.record_offset((&[1, 2, 3], None), 2, Some(3_600_000));
-        assert!(time.for_access() < before.plus(hour));
-        time.record_offset((&[1, 2, 3], None), 3, Some(3_600_000));
-        assert!(time.for_access() >= before.plus(hour));
+    fn the_time_of_the_majority_outlasts_each_change_of_the_system_clock() {
+        let errors = [0, 4, -4, 30, -30, 3600, -3600];
+        for (first, second) in errors.into_iter().flat_map(|first| errors.map(|second| (first, second))) {
+            let error = Arc::new(AtomicI64::new(first));
+            let time = ClusterTime::new(Clock::new(WrongClock(Arc::clone(&error))));
+            time.record_time((&[1, 2, 3], None), 2, Some(NOW * 1000));
+            assert_eq!(time.for_access().seconds(), NOW + first, "one member is no majority");
+            time.record_time((&[1, 2, 3], None), 3, Some(NOW * 1000));
+            assert_eq!(time.for_revocation().seconds(), NOW + first.max(0), "tokens may have the wrong date");
+            error.store(second, Ordering::Relaxed);
+            let times = [time.for_access(), time.for_leases(), time.for_deletion()].map(UnixTime::seconds);
+            assert_eq!((times, time.error_ms()), ([NOW; 3], -1000 * second), "{first} s, then {second} s");
+        }
     }
 
     #[test]

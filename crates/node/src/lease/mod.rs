@@ -3,7 +3,7 @@
 //! Everything about a lease is in storage, ordered by mount and time, so a new active node has nothing to load.
 //! `crates/core/src/jobs/leases.rs` revokes expired leases through their engines.
 
-pub mod clock_skew;
+mod clock_skew;
 pub mod expiry_clock;
 pub mod keys;
 pub mod locks;

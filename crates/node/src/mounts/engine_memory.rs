@@ -78,7 +78,7 @@ impl Mounts {
             Some(sandbox) => (&sandbox.runtime, &sandbox.environment),
             None => (&self.runtime, self.environment()),
         };
-        ExternalContext { runtime, data, mount: &mount.path, now: runtime.clock.now(), kept, environment }
+        ExternalContext { runtime, data, mount: &mount.path, now: self.state.time.for_access(), kept, environment }
     }
 
     /// Returns the context of a request for its mount's engine, without a caller.
@@ -105,7 +105,7 @@ impl Mounts {
             told: None,
             params: Vec::new(),
             txn,
-            now: self.runtime.clock.now(),
+            now: self.state.time.for_access(),
             entropy: &self.runtime.entropy,
             offload: self.sandbox_of(mount, kept).map_or(&self.runtime.offload, |sandbox| &sandbox.runtime.offload),
             limits: self.runtime.limits,

@@ -16,6 +16,7 @@ pub mod views;
 
 use std::sync::Arc;
 
+use crate::lease::expiry_clock::ClusterTime;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metrics;
@@ -31,13 +32,15 @@ pub struct SharedState {
     runtime: Runtime,
     raft: Raft,
     metrics: Metrics,
+    pub time: Arc<ClusterTime>,
     /// The epoch, and the fingerprint of the active key that was last found in it.
     checked_keyring: Arc<Mutex<(u64, u64)>>,
 }
 
 impl SharedState {
     pub fn new(runtime: Runtime, raft: Raft, metrics: Metrics) -> SharedState {
-        SharedState { runtime, raft, metrics, checked_keyring: Arc::default() }
+        let time = Arc::new(ClusterTime::new(runtime.clock.clone()));
+        SharedState { runtime, raft, metrics, time, checked_keyring: Arc::default() }
     }
 
     /// Returns the state that is applied on this node.

@@ -112,5 +112,5 @@ pub(super) fn check_may_serve(core: &Core, access: &Access) -> Result<()> {
         !takes_use && authorized.operation != Operation::Create
     });
     // With a clock that is behind, this node would accept expired tokens.
-    if is_ours && !core.access.time.skew().is_behind_leader { Ok(()) } else { Err(Error::Standby) }
+    if is_ours && !core.access.time.is_behind_leader() { Ok(()) } else { Err(Error::Standby) }
 }
