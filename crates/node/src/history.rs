@@ -28,9 +28,6 @@ const ENTRIES_MAX: usize = 256;
 /// Time for which the state before a restore or a recovery stays available: as an undo file, and in backups.
 pub const UNDO_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Time after a restore in which jobs neither end restored leases nor rotate passwords and keys.
-const HOLD_TIME: Duration = Duration::from_secs(15 * 60);
-
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     /// The oldest first.
@@ -149,11 +146,10 @@ impl History {
         self
     }
 
-    /// Returns the restore whose [`Hold`] lasts at this time. A rollback does not end it, since it keeps the restored leases.
-    fn holding_restore(&self, now: UnixTime) -> Option<&Entry> {
+    /// Returns the restore that has begun the present period. A rollback does not count, since it keeps the restored leases.
+    pub(crate) fn last_restore(&self) -> Option<&Entry> {
         let last = self.entries.iter().rfind(|entry| entry.cause != Cause::Rollback)?;
-        (matches!(last.cause, Cause::StartupRestore | Cause::Replacement) && now.abs_diff(last.time) < HOLD_TIME)
-            .then_some(last)
+        matches!(last.cause, Cause::StartupRestore | Cause::Replacement).then_some(last)
     }
 
     /// Returns whether a rollback has discarded the changes of this time.
@@ -283,25 +279,6 @@ impl Node {
         ids.extend(self.replaced_cluster_ids().await?);
         Ok(ids)
     }
-
-    /// Returns the hold that lasts at this time.
-    ///
-    /// # Errors
-    /// If the record cannot be read.
-    pub async fn restore_hold(&self, now: UnixTime) -> Result<Option<Hold>> {
-        let Some((history, revision)) = self.stored_history().await? else { return Ok(None) };
-        let Some(start) = history.holding_restore(now).map(|entry| entry.time) else { return Ok(None) };
-        Ok(Some(Hold { start, end: start.plus(HOLD_TIME), revision }))
-    }
-}
-
-/// The pause after a restore. If that restore was a mistake, its undo finds the same accounts and passwords.
-#[derive(Clone, Copy)]
-pub struct Hold {
-    pub start: UnixTime,
-    pub end: UnixTime,
-    /// The revision of the restored records.
-    pub revision: u64,
 }
 
 #[cfg(test)]

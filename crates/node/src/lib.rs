@@ -38,6 +38,7 @@ pub mod namespace;
 pub mod node_info;
 pub mod non_voters;
 pub mod object_store;
+pub mod pause;
 pub mod record_writer;
 pub mod relatives;
 pub mod replication;

@@ -80,7 +80,7 @@ pub fn split_key(stored: &[u8]) -> (&'static str, Vec<String>) {
         Some((_, name)) if key.iter().skip(1).all(u8::is_ascii_graphic) => (*name, key.get(1..)),
         Some((Kind::Setting | Kind::Pending, name)) => (*name, key.get(1..)),
         Some((_, name)) => (*name, None),
-        None if *stored == history::key()[..] => (history::NAME, None),
+        None if stored.starts_with(&history::key()) => (history::NAME, None),
         None => ("registry", Some(&key[..])),
     };
     let is_word = |name: &&[u8]| {

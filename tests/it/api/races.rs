@@ -13,15 +13,14 @@ use holdfast_backend::logical::Operation::{Delete, List, Read, Update};
 use holdfast_backend::logical::snapshot::RECOVER_HEADER;
 use holdfast_backend::logical::{Error, Request, Upload};
 use holdfast_base::limits::Limits;
-use holdfast_base::runtime::clock::ClockSource;
 use holdfast_base::runtime::delay::{DelayPoint, DelaySource, install};
-use holdfast_base::runtime::{Clock, Runtime, UnixTime};
 use holdfast_raft::observer::current_scope;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
 use crate::logins::upgrades::revocations;
+use crate::support::clock::{end_pause, skipping_runtime};
 use crate::support::mock_server::MockServer;
 use crate::support::{LocalNode, assert_contains_all, wait_until};
 
@@ -474,22 +473,8 @@ async fn a_lease_has_one_renewal_at_a_time() {
     assert!(json!(found.expect("a lease").data)["ttl"].as_u64() > Some(4 * 3600));
 }
 
-/// A clock that has skipped this number of seconds.
-struct SkippingClock(Clock, Arc<AtomicU64>);
-
-impl ClockSource for SkippingClock {
-    fn now(&self) -> UnixTime {
-        self.0.now().plus(Duration::from_secs(self.1.load(Ordering::SeqCst)))
-    }
-
-    fn boot(&self) -> Duration {
-        self.0.boot() + Duration::from_secs(self.1.load(Ordering::SeqCst))
-    }
-}
-
 async fn start_with_skipping_clock(data: Option<&Path>) -> (Arc<LocalNode>, Arc<AtomicU64>) {
-    let (real, skipped) = (Runtime::real(), Arc::new(AtomicU64::new(0)));
-    let runtime = Runtime { clock: Clock::new(SkippingClock(real.clock.clone(), Arc::clone(&skipped))), ..real };
+    let (runtime, skipped) = skipping_runtime();
     (LocalNode::start_on(runtime, data, &[], |_, _| {}).await, skipped)
 }
 
@@ -588,8 +573,23 @@ async fn a_restore_delays_only_the_expiries_before_it() {
     skipped.fetch_add(5 * 60, Ordering::SeqCst);
     wait_until("the later leases end", async || count_stored(&later).await == 0).await;
     assert_eq!(count_stored(&held).await, held.len());
-    skipped.fetch_add(11 * 60, Ordering::SeqCst);
+    end_pause(&node, &skipped).await;
     wait_until("the held leases end", async || count_stored(&held).await == 0).await;
+}
+
+#[tokio::test]
+async fn a_restore_delays_the_rollback_of_a_change_that_was_under_way() {
+    let (node, skipped) = start_with_skipping_clock(None).await;
+    let iam = mount_aws(&node).await;
+    let (creation, saving) = (create_user(&node, &node.root), node.save_snapshot(&node.root));
+    let (lease, snapshot) = race(Point::Hold("result-prepared"), 0, creation, saving).await.expect("a race");
+    lease.expect("credentials");
+    node.restore_snapshot(snapshot.expect("a snapshot")).await.expect("a restore");
+    // Nothing may happen in three rounds of the job.
+    tokio::time::sleep(3 * node.core().runtime.limits.job_pause).await;
+    assert_eq!(count_calls(&iam, "DeleteUser"), 0);
+    end_pause(&node, &skipped).await;
+    wait_until("the user is deleted", async || count_calls(&iam, "DeleteUser") > 0).await;
 }
 
 /// Allows this number of one-time passwords, and returns a token that may create them.

@@ -14,7 +14,7 @@ use holdfast_raft::conditions::NodeCondition;
 use serde_json::{Value, json};
 
 use super::recovery_rules::{live, upload};
-use crate::support::clock::skewed_runtime;
+use crate::support::clock::{end_pause, skewed_runtime, skipping_runtime};
 use crate::support::{LocalNode, wait_until};
 
 const RAFT: &str = "sys/storage/raft";
@@ -52,16 +52,31 @@ async fn a_restore_pauses_the_expiry_of_its_leases_and_scheduled_rotations() {
     node.write("sys/mounts/ssh/tune", json!({ "default_lease_ttl": "1h" })).await;
     node.write("sys/mounts/transit", json!({ "type": "transit" })).await;
     node.write("transit/keys/app", json!({ "auto_rotate_period": "1h" })).await;
+    node.write(
+        "identity/oidc/key/app",
+        json!({ "algorithm": "EdDSA", "rotation_period": "1h", "verification_ttl": "1h", "allowed_client_ids": "*" }),
+    )
+    .await;
+    node.write("identity/oidc/role/app", json!({ "key": "app", "ttl": "1m" })).await;
+    node.write("auth/token/roles/app", json!({ "allowed_entity_aliases": "ann" })).await;
+    let person = node.call(Update, "auth/token/create/app", &node.root, json!({ "entity_alias": "ann" })).await;
+    let person = person.expect("a token").auth.expect("a token").client_token;
+    // The header of a token names its key.
+    let signing_key = async |node: &LocalNode| {
+        let signed = node.call(Read, "identity/oidc/token/app", &person, json!({})).await.expect("a token");
+        json!(signed.data)["token"].as_str().and_then(|jwt| jwt.split('.').next()).expect("a header").to_string()
+    };
+    let first_key = signing_key(&node).await;
     let (token, _) = node.create_token(&node.root, json!({ "ttl": "1h" })).await;
     let (held, revoked) = (node.create_lease(&token).await, node.create_lease(&node.root).await);
     let snapshot = node.save_snapshot(&node.root).await.expect("a snapshot");
     // A running node distrusts a jump of its clock.
     let restart_at = async |node: Arc<LocalNode>, minute: u64| {
-        let (runtime, skew) = skewed_runtime();
-        skew.store(60 * minute, Ordering::SeqCst);
-        node.restart_on(runtime, |_, _| {}).await
+        let (runtime, skipped) = skipping_runtime();
+        skipped.store(60 * minute, Ordering::SeqCst);
+        (node.restart_on(runtime, |_, _| {}).await, skipped)
     };
-    let node = restart_at(node, 55).await;
+    let (node, _) = restart_at(node, 55).await;
     node.restore_snapshot(snapshot).await.expect("a restore");
     let (later_token, _) = node.create_token(&node.root, json!({ "ttl": "6m" })).await;
     let of_later_token = node.create_lease(&later_token).await;
@@ -69,7 +84,8 @@ async fn a_restore_pauses_the_expiry_of_its_leases_and_scheduled_rotations() {
     let later = node.create_lease(&node.root).await;
     node.write("sys/leases/revoke", json!({ "lease_id": revoked })).await;
 
-    let node = restart_at(node, 65).await;
+    // By the dates, the pause would be over.
+    let (node, skipped) = restart_at(node, 75).await;
     let version =
         async |node: &LocalNode| live(node, "transit/keys/app").await.expect("a key")["latest_version"].take();
     for lease in [later, of_later_token] {
@@ -77,10 +93,13 @@ async fn a_restore_pauses_the_expiry_of_its_leases_and_scheduled_rotations() {
     }
     assert!(node.has_key_with(&held).await && !node.has_key_with(&revoked).await);
     assert!(!is_accepted(&node, &token).await);
-    assert_eq!(version(&node).await, 1);
+    assert_eq!((version(&node).await, signing_key(&node).await), (json!(1), first_key.clone()));
 
-    let node = restart_at(node, 75).await;
-    wait_until("the end of the pause", async || !node.has_key_with(&held).await && version(&node).await == 2).await;
+    end_pause(&node, &skipped).await;
+    wait_until("the held lease ends", async || !node.has_key_with(&held).await).await;
+    assert_ne!(signing_key(&node).await, first_key);
+    let (node, _) = restart_at(node, 65).await;
+    wait_until("a restart begins no pause", async || version(&node).await == 2).await;
 }
 
 #[tokio::test]

@@ -116,7 +116,7 @@ pub(crate) async fn find_changes(
         let before = present.take_if(|_| is_present).map(|(_, found)| found.value);
         let after = archived.take_if(|_| is_archived).map(|(_, value)| value);
         if key != point::KEY
-            && key[..] != [schema::Kind::History as u8]
+            && key.first() != Some(&(schema::Kind::History as u8))
             && !stays.iter().any(|kind| key.first() == Some(&(*kind as u8)))
         {
             comparison.add(&key, [before.as_ref(), after.as_ref()]).await?;

@@ -34,7 +34,7 @@ pub enum Kind {
     SealedCount = 0x09,
     /// Plain: the mode of replication, and the other sites.
     Replication = 0x0a,
-    /// Plain: the foundings, promotions and restores that have led to the state.
+    /// Plain: the foundings, promotions and restores that have led to the state, and the pause after the last one.
     History = 0x0b,
     /// Encrypted: the cluster's private key and other secrets of the cluster itself.
     ClusterSecret = 0x40,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use crate::Core;
-use crate::jobs::expiry_index::ExpiryIndex;
+use crate::jobs::gate::ExpiryIndex;
 use crate::jobs::scheduler::Scheduler;
 use crate::jobs::signals::{Inbox, SCAN_PAUSE, Timetable};
 use crate::jobs::tokens::{expire_tokens, finish_orphaning, finish_revocations};
@@ -32,7 +32,7 @@ pub(super) async fn remove_child_tokens(core: &Core, term: u64) {
     futures_util::future::select(search, steps).await;
 }
 
-/// Each child with a key in [`queues`] is in the timetable or in the scheduler.
+/// Each child with a key in [`queues`] is in the timetable or in the scheduler, unless the gate holds all its keys.
 struct TokenJob<'a> {
     core: &'a Core,
     term: u64,
@@ -114,8 +114,7 @@ impl TokenJob<'_> {
         round.add(fit_page(limits.revoke_page, |page| finish_orphaning(core, unsealed, namespace, term, page)).await);
         let all = queues::key_in(namespace, schema::key(Kind::TokenExpiry, b""));
         let next = ExpiryIndex::Tokens(namespace).next(core, &all).await?;
-        let expiry = next.key.as_ref().and_then(|key| queues::parse_expiry(key)).map(|(at, _)| at);
-        for at in expiry.into_iter().chain(next.hold_end) {
+        if let Some((at, _)) = next.and_then(|key| queues::parse_expiry(&key)) {
             self.inbox.lock().work.add(namespace, at);
         }
         Ok(())

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::Core;
+use crate::jobs::gate::admits_rotation;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::limits;
 use holdfast_base::records::codec::{self, Record};
@@ -54,7 +55,7 @@ pub(crate) async fn rotate_if_due(core: &Core, unsealed: &UnsealedKeys, term: u6
     let age = core.runtime.clock.now().abs_diff(unsealed.keyring.info().installed);
     // The limit of the cipher applies even if the schedule is disabled.
     let is_worn = sealed >= core.runtime.limits.key_uses;
-    if is_worn || load_schedule(&mut txn).await?.is_due(age, sealed) {
+    if is_worn || load_schedule(&mut txn).await?.is_due(age, sealed) && admits_rotation(core).await? {
         rotate(core, unsealed, &mut txn).await?;
         core.state.commit(txn).await?;
     }

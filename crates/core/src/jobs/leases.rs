@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::Core;
 use crate::jobs::backlog::{Queue, Step};
-use crate::jobs::expiry_index::{ExpiryIndex, FIRST_EXPIRY};
+use crate::jobs::gate::{ExpiryIndex, FIRST_EXPIRY};
 use crate::jobs::scheduler::Scheduler;
 use crate::jobs::signals::{Inbox, SCAN_PAUSE, Timetable, parse_due_time};
 use holdfast_backend::logical::{Error, Request, Result};
@@ -147,7 +147,7 @@ pub(crate) async fn revoke_due_leases(core: &Core, term: u64) {
     futures_util::future::select(search, steps).await;
 }
 
-/// Each mount that has a lease is in the timetable or in the scheduler.
+/// Each mount that has a lease is in the timetable or in the scheduler, unless the gate holds all its leases.
 struct ExpiryJob<'a> {
     core: &'a Core,
     term: u64,
@@ -262,8 +262,8 @@ async fn first_due_time(core: &Core, mount: &MountId) -> Result<Option<UnixTime>
     let [by_expiry, by_retry] = ORDERS.map(|kind| keys::mount_prefix(kind, mount));
     let next = ExpiryIndex::Leases(mount).next(core, &by_expiry).await?;
     let retry = core.raft.state().keys(&by_retry, &schema::prefix_end(&by_retry), 1).await?.pop();
-    let mut times = Vec::from_iter(next.hold_end);
-    for key in next.key.into_iter().chain(retry) {
+    let mut times = Vec::new();
+    for key in next.into_iter().chain(retry) {
         times.push(parse_due_time(&key).ok_or_else(malformed_key_error)?.1);
     }
     Ok(times.into_iter().min())

@@ -7,7 +7,7 @@ pub(crate) mod backlog;
 mod bounded_counts;
 mod child_tokens;
 mod children;
-mod expiry_index;
+pub(crate) mod gate;
 pub mod gauges;
 pub mod key_rotation;
 pub(crate) mod leases;
@@ -123,6 +123,7 @@ async fn run_all_jobs(core: &Core, term: u64) {
     let mut jobs: Vec<BoxFuture<'_, ()>> = vec![
         Box::pin(run_rounds(core, term, JobScope::All)),
         Box::pin(revoke_due_leases(core, term)),
+        Box::pin(gate::time_pauses(core, term)),
         Box::pin(undo_unfinished_changes(core, term)),
         Box::pin(run_child_tasks(core, term)),
         Box::pin(remove_child_tokens(core, term)),

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use crate::Core;
 use crate::jobs::backlog::{Queue, Step};
+use crate::jobs::gate::admits_rotation;
 use crate::jobs::leases::{expire_mount_leases, has_leases};
 use crate::jobs::memberships::end_memberships;
 use crate::jobs::mount_transfer;
@@ -143,7 +144,7 @@ async fn tick(
     mount: &Mount,
     backend: &'static dyn Backend,
 ) -> Result<bool> {
-    if backend.rotates_by_schedule() && core.node.restore_hold(core.lease_time()).await?.is_some() {
+    if backend.rotates_by_schedule() && !admits_rotation(core).await? {
         return Ok(false);
     }
     let kept = core.mounts.open_cache(unsealed, mount).await?;

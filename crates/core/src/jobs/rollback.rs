@@ -7,10 +7,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::Core;
+use crate::jobs::gate::list_intents;
 use crate::jobs::scheduler::{Scheduler, tenant_of_mount};
 use holdfast_backend::logical::Error;
 use holdfast_base::limits::tenant::UNFINISHED_CHANGES;
-use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::failpoint::mark;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_node::lease::MountId;
@@ -61,8 +62,8 @@ async fn find_tenants_at_limit(core: &Core, keys: &BTreeSet<Bytes>) -> BTreeSet<
 fn undo_page(core: &Core, term: u64, mount: MountId) -> BoxFuture<'_, Option<Duration>> {
     Box::pin(async move {
         let began = tokio::time::Instant::now();
-        let keys = core.raft.state().all_keys(&schema::key(Kind::Intent, &mount)).await.ok()?;
-        let mut due = core.mounts.intents.due_among(&BTreeSet::from_iter(keys), core.runtime.clock.boot());
+        let keys = list_intents(core, &mount).await.ok()?;
+        let mut due = core.mounts.intents.due_among(&keys, core.runtime.clock.boot());
         let mut keys = due.remove(&mount).filter(|_| core.node.is_active_in(term))?;
         keys.truncate(core.runtime.limits.intents_page);
         // A service that refuses at once must not make the job read the keys all the time.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use crate::Core;
 use crate::jobs::backlog::{Queue, Step};
-use crate::jobs::expiry_index::ExpiryIndex;
+use crate::jobs::gate::ExpiryIndex;
 use crate::jobs::leases::expire_token_leases;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::{Hash, keys};

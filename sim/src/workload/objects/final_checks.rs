@@ -38,9 +38,9 @@ impl ObjectWorkload {
         let were_well = load.cluster.accounts().is_none_or(|accounts| accounts.outages().is_empty());
         let end = Instant::now() + if were_well { JOBS_WITHIN_IF_WELL } else { JOBS_WITHIN };
         let (objects, rewind) = (lock(&load.objects).clone(), load.cluster.trace().with_events(Rewind::from_events));
-        let restored_ns = load.cluster.trace().with_events(|events| restore_times_ns(events).last());
-        let hold_end = restored_ns.map(|ns| Duration::from_nanos(ns) + HOLD).unwrap_or_default();
-        let end_after_hold = end + hold_end.saturating_sub(load.cluster.trace().now());
+        // The pause counts only the time with an active node, which the faults may have prevented until now.
+        let is_restored = load.cluster.trace().with_events(|events| restore_times_ns(events).next().is_some());
+        let end_after_hold = if is_restored { end + HOLD } else { end };
         let end_of = |object: &Object| if object.kind.is_held_by_restore { end_after_hold } else { end };
         // The futures are collected first: the compiler cannot prove that a closure in a stream is `Send`.
         let all: Vec<_> =

@@ -13,6 +13,7 @@ use crate::api::endpoint::EndpointContext;
 use crate::api::identity::oidc::provider::{DEFAULT, check_key_unused, check_unused};
 use crate::api::identity::oidc::{DAY, ROLES, Role, list_in_read_set};
 use crate::api::identity::optional_text;
+use crate::jobs::gate::admits_rotation;
 use holdfast_backend::jws::{ES512, Es512Key};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{MountTxn, json as record};
@@ -190,7 +191,7 @@ pub(super) async fn load_signing_key(
     name: &str,
 ) -> Result<Option<NamedKey>> {
     let Some(mut key) = find_key(context, name).await? else { return Ok(None) };
-    if context.now.since(key.signing.since) >= key.rotation_period {
+    if context.now.since(key.signing.since) >= key.rotation_period && admits_rotation(core).await? {
         let runtime = &core.runtime;
         key.rotate(key.verification_ttl, context.now, &runtime.entropy, &runtime.offload).await?;
         record::put(&mut context.mount_view(), &format!("{KEYS}{name}"), &key);
