@@ -303,8 +303,10 @@ impl Raft {
             self.members().iter().filter(|member| member.voter && member.incarnation != own).any(|member| {
                 peers.iter().any(|peer| peer.incarnation == member.incarnation && peer.connected && peer.fit)
             });
+        // A fit node with a wrong clock would serve, so it leaves only the first election to the others.
+        let defers = fit_is_near && !self.inner().fit.load(Ordering::SeqCst);
         // A sole voter need not wait for others.
-        match (fit_is_near, self.is_alone()) {
+        match (defers, self.is_alone()) {
             (_, true) => Duration::ZERO,
             (false, _) => timeout + turn,
             (true, _) => timeout * UNFIT_PATIENCE + turn,
@@ -407,6 +409,15 @@ mod tests {
         );
         a.raft.set_leader_eligibility(false, true);
         wait_until("it waits less when no voter is fit", || c.raft.election_delay(Duration::ZERO) < timeout * 2).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_fit_voter_with_a_wrong_clock_waits_for_one_election() {
+        let [_a, _b, c] = cluster().await;
+        c.raft.set_leader_eligibility(true, true);
+        c.raft.report_condition(NodeCondition::WrongClock, true);
+        assert!(!c.raft.stands_at_once());
+        assert_eq!(c.raft.election_delay(Duration::ZERO), c.setup.options.timing.max_leaderless_time());
     }
 
     /// After a power cut, all nodes start at the same moment.
