@@ -79,7 +79,7 @@ impl NodeCondition {
                 "log_deleted",
                 LastResort,
                 true,
-                "a file of its Raft log was deleted",
+                "a file of its Raft log was deleted or truncated",
                 "save a snapshot before this node stops; once the other nodes are healthy, replace it",
             ),
             Self::DiskFull => (

@@ -356,8 +356,10 @@ fn a_second_process_does_not_change_a_directory_in_use() {
 }
 
 #[test]
-fn a_node_whose_log_is_deleted_refuses_writes() {
-    for command in ["rm -r raft", "rm raft/log/0*", "cp -a raft new && mv raft old && mv new raft"] {
+fn a_node_whose_log_is_deleted_or_truncated_refuses_writes() {
+    for command in
+        ["rm -r raft", "rm raft/log/0*", "truncate -s 4096 raft/log/0*", "cp -a raft new && mv raft old && mv new raft"]
+    {
         let cluster = Cluster::start_ready(1);
         let node = &cluster.nodes[0];
         let done = std::process::Command::new("sh").args(["-c", command]).current_dir(node.data_dir()).status();

@@ -117,6 +117,8 @@ struct LogInner {
     has_lost_entries: AtomicBool,
     space: AtomicBool,
     is_deleted: AtomicBool,
+    /// Position of the segment that was last checked for its length, and whether it was too short.
+    length_check: Mutex<(u64, bool)>,
     /// Whether half of the reserve is free.
     reserve: AtomicBool,
     /// Free bytes on the disk; [`UNKNOWN`] until the first check.
@@ -193,6 +195,7 @@ impl Log {
             has_lost_entries: AtomicBool::new(false),
             space: AtomicBool::new(true),
             is_deleted: AtomicBool::new(false),
+            length_check: Mutex::default(),
             reserve: AtomicBool::new(true),
             free: AtomicU64::new(UNKNOWN),
             throttle: LogThrottle::default(),
@@ -452,14 +455,15 @@ impl LogInner {
         let wanted = if self.space.load(Ordering::Relaxed) { reserve } else { reserve + reserve / 4 };
         // If free space cannot be read, writes are not refused.
         let mut free = self.disk.free_space(&self.dir).await;
-        let is_deleted =
-            free.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) || self.has_lost_segment().await;
+        let is_deleted = free.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+            || self.has_lost_segment().await
+            || self.has_short_segment().await;
         self.is_deleted.store(is_deleted, Ordering::Relaxed);
         if is_deleted {
             // The open files still accept writes, which would end with this process.
             if self.throttle.allows(&self.clock, "deleted") {
                 tracing::error!(
-                    "{} was deleted or replaced, or a file in it: this node refuses writes; save a snapshot before it stops",
+                    "{} was deleted or replaced, or a file in it was deleted or truncated: this node refuses writes; save a snapshot before it stops",
                     self.dir.display()
                 );
             }
@@ -483,6 +487,28 @@ impl LogInner {
             // The writer may purge it meanwhile.
             let is_gone = one.file.is_gone_from(self.segment_path(one.sequence)).await.unwrap_or(false);
             if is_gone && self.memory().segments.contains_key(&base) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Checks the last segment, and one of the others in turn. Later appends can give a truncated file its length back, so a
+    /// finding stays until that segment is purged.
+    async fn has_short_segment(&self) -> bool {
+        let (checked, was_short) = *self.length_check.lock();
+        let turn = {
+            let segments = &self.memory().segments;
+            if was_short && segments.contains_key(&checked) {
+                return true;
+            }
+            [segments.last_key_value(), segments.range(checked + 1..).next().or(segments.first_key_value())]
+                .map(|found| found.map(|(base, one)| (*base, one.clone())))
+        };
+        for (base, one) in turn.into_iter().flatten() {
+            let is_short = one.file.size().await.is_ok_and(|size| size < one.len);
+            *self.length_check.lock() = (base, is_short);
+            if is_short {
                 return true;
             }
         }

@@ -97,7 +97,7 @@ impl Raft {
         }
         let (what, condition) = match (self.0.log.has_space(), self.0.log.is_deleted()) {
             (true, _) => return Ok(()),
-            (false, true) => ("a file of the Raft log was deleted", NodeCondition::LogDeleted),
+            (false, true) => ("a file of the Raft log was deleted or truncated", NodeCondition::LogDeleted),
             (false, false) => ("the disk is nearly full", NodeCondition::DiskFull),
         };
         Err(ProposeError::Refused(format!("{what}: {}", condition.verdict().remedy)))
