@@ -15,6 +15,7 @@ pub enum NodeCondition {
     Unreachable = 7,
     WrongClock = 8,
     DamagedSnapshot = 9,
+    NoFiles = 10,
 }
 
 /// How well a node can lead, from the best on. A leader hands over only to a better rank, so leadership never goes back and forth.
@@ -56,6 +57,7 @@ impl NodeCondition {
         NodeCondition::DiskFull,
         NodeCondition::NoAudit,
         NodeCondition::DiskStuck,
+        NodeCondition::NoFiles,
         NodeCondition::Unreachable,
         NodeCondition::WrongClock,
         NodeCondition::DamagedSnapshot,
@@ -99,6 +101,13 @@ impl NodeCondition {
             Self::DiskStuck => {
                 ("disk_stuck", LastResort, false, "it does not store new entries", "repair its disk, or stop the node")
             }
+            Self::NoFiles => (
+                "no_files",
+                LastResort,
+                true,
+                "it has too many open files to accept connections",
+                "raise its limit of open files",
+            ),
             Self::Unreachable => (
                 "unreachable",
                 LastResort,

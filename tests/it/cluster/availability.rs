@@ -255,6 +255,21 @@ fn a_standby_that_cannot_reach_the_leader_leaves_the_balancer() {
 }
 
 #[test]
+fn a_leader_without_open_files_hands_over() {
+    let cluster = Cluster::start_ready(3);
+    let leader = &cluster.nodes[cluster.active_index()];
+    let pid = format!("--pid={}", leader.pid());
+    let limit = |flag: &str| assert!(Command::new("prlimit").args([&pid, flag]).status().expect("it runs").success());
+    limit("--nofile=0:");
+    let _waiting = std::net::TcpStream::connect(("127.0.0.1", leader.api)).expect("a place in the backlog");
+    let others = || cluster.nodes.iter().filter(|node| node.name != leader.name);
+    poll_until("another node is active", 30, || others().find(|node| node.health() == 200));
+    leader.wait_for_log(&["no_files"]);
+    limit("--nofile=1024:");
+    wait_until_healthy(&cluster);
+}
+
+#[test]
 fn a_stopping_node_is_alive_and_serves_but_is_not_ready() {
     let config = ExtraConfig { top: "shutdown_delay = \"10m\"".into(), ..ExtraConfig::default() };
     let mut cluster = Cluster::start_ready_with(1, &config);

@@ -12,6 +12,9 @@ use holdfast_raft::conditions::NodeCondition;
 /// Time after which a standby that applies no entry blames its disk. A compaction can delay it for seconds.
 const STALL_MS: u64 = 30_000;
 
+/// A node has the condition `NoFiles` if its listeners have lacked files for this time, and until they have not for as long.
+const NO_FILES_MS: u64 = 2000;
+
 #[derive(Default)]
 pub(super) struct DependencyRecorder {
     /// The uptime of the last record of each part and reason.
@@ -19,6 +22,8 @@ pub(super) struct DependencyRecorder {
     throttle: LogThrottle,
     /// The applied index, and the last uptime at which no entry was overdue.
     progress: (u64, u64),
+    /// The uptimes of the first and the last connection of a series for which a listener had no file.
+    without_files: Option<(u64, u64)>,
 }
 
 impl DependencyRecorder {
@@ -38,6 +43,16 @@ impl DependencyRecorder {
         }
     }
 
+    /// A load balancer may send requests only to the active node, so a leader that accepts no connections must hand over.
+    fn report_lack_of_files(&mut self, core: &Core, has_failed: bool, now: u64) {
+        self.without_files.take_if(|(_, last)| !has_failed && now > *last + NO_FILES_MS);
+        if has_failed {
+            self.without_files.get_or_insert((now, now)).1 = now;
+        }
+        let is_lasting = self.without_files.is_some_and(|(first, last)| last >= first + NO_FILES_MS);
+        core.raft.report_condition(NodeCondition::NoFiles, is_lasting);
+    }
+
     pub(super) fn record_failures(&mut self, core: &Core, members: &[MemberStatus]) {
         report_conditions(core);
         self.report_stalled_state(core);
@@ -48,7 +63,9 @@ impl DependencyRecorder {
         }
         let now = core.journal.uptime_ms();
         self.recorded_ms.retain(|_, at| now < *at + DEPENDENCY_MS);
-        for ((part, reason), subject) in core.metrics.take_dependency_failures() {
+        let failures = core.metrics.take_dependency_failures();
+        self.report_lack_of_files(core, failures.contains_key(&(Part::Listener, "open_files")), now);
+        for ((part, reason), subject) in failures {
             if *self.recorded_ms.entry((part, reason)).or_insert(now) == now {
                 core.metrics.add_with_labels(Metric::DependencyFailures, &[part.label(), reason], 1);
                 core.journal.record(Event::DependencyFailed { part: part.label().into(), reason: reason.into() });
@@ -73,7 +90,7 @@ fn report_conditions(core: &Core) {
             | NodeCondition::DiskFull
             | NodeCondition::DiskStuck
             | NodeCondition::DamagedSnapshot => (Part::DataDisk, None),
-            // The devices, the seals, the probes and the other members report the causes of the other conditions.
+            // The devices, the listeners, the seals, the probes and the other members report the causes of the other conditions.
             _ => continue,
         };
         let verdict = condition.verdict();
