@@ -183,7 +183,9 @@ fn block_leader_port(size: usize, is_up: fn(bool) -> bool) -> (Cluster, usize, B
         balancer.wait_for(&node.name, &[("status", "UP"), ("check_status", "L7OK")]);
     }
     let (block, began) = (BlockedPort::new(cluster.nodes[leader].cluster), Instant::now());
-    let (serving, failing): (Vec<_>, Vec<_>) = (0..size).partition(|index| is_up(*index == leader));
+    // The leader comes last, because it takes writes before its hand-over too.
+    let (serving, failing): (Vec<_>, Vec<_>) =
+        (1..=size).map(|step| (leader + step) % size).partition(|index| is_up(*index == leader));
     // A node counts as up before the fault is noticed, and may be down during the election.
     for index in failing {
         balancer.wait_for(&cluster.nodes[index].name, &[("status", "DOWN")]);
@@ -220,7 +222,7 @@ fn wait_until_healthy(cluster: &Cluster) {
 fn a_leader_with_a_blocked_cluster_port_hands_over() {
     needs!("haproxy", "nft");
     in_own_network!();
-    let (cluster, blocked, block) = block_leader_port(3, |is_blocked| !is_blocked);
+    let (cluster, blocked, block) = block_leader_port(3, |_| true);
     let address = format!("127.0.0.1:{}", cluster.nodes[blocked].cluster);
     let log = cluster.nodes[blocked].wait_for_log(&["no voter reaches"]);
     assert!(log.lines().any(|line| line.contains("no voter reaches") && line.contains(&address)), "{log}");

@@ -1,6 +1,6 @@
 //! Finds links between the active node and a member that work in one direction only, as after a wrong firewall rule.
-//! Each node sends requests on the connections that it has opened itself. So Raft works while the leader's cluster port
-//! is blocked, but no standby can forward a request.
+//! Only the leader's entries and heartbeats can use a connection that the receiver has opened. So Raft works while the
+//! leader's cluster port is blocked, but no standby can forward a request.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::mux::{CallError, Mux};
-use super::{DialError, Transport, TransportConfig};
+use super::{DialError, MessageKind, Transport, TransportConfig};
 use crate::types::Incarnation;
 use holdfast_base::sync::Mutex;
 
@@ -25,6 +25,8 @@ struct LinkState {
     failures: u32,
     not_before: Instant,
     last_error: String,
+    /// The start of the last attempt to connect, if the address was unreachable.
+    unreachable_at: Option<Instant>,
     closed: bool,
     /// The order of the address record that was used in the failed attempts.
     record: (u64, u64),
@@ -45,6 +47,7 @@ impl PeerLink {
             failures: 0,
             not_before: Instant::now(),
             last_error: String::new(),
+            unreachable_at: None,
             closed: false,
             record: (0, 0),
         };
@@ -113,9 +116,10 @@ impl PeerLink {
     }
 
     /// Records the result of an attempt to connect.
-    fn record_dial_result(&self, result: Result<Mux, DialError>, config: &TransportConfig) {
+    fn record_dial_result(&self, result: Result<Mux, DialError>, began: Instant, config: &TransportConfig) {
         let mut state = self.state();
         state.dialling = false;
+        state.unreachable_at = matches!(result, Err(DialError::Unreachable { .. })).then_some(began);
         let result = match result {
             Ok(mux) if state.closed => {
                 mux.close();
@@ -179,6 +183,32 @@ impl Transport {
         }
     }
 
+    /// Like [`Transport::connection`]. If the peer's port is blocked, a leader's entries and heartbeats use the connection that
+    /// the peer has opened, so that the peer still counts for the quorum.
+    pub(super) async fn connection_for(
+        &self,
+        kind: MessageKind,
+        peer: Incarnation,
+        within: Duration,
+    ) -> Result<Mux, CallError> {
+        let is_from_leader = matches!(kind, MessageKind::Append | MessageKind::Heartbeat);
+        match is_from_leader.then(|| self.reverse_connection(peer)).flatten() {
+            Some(mux) => Ok(mux),
+            None => self.connection(peer, within).await,
+        }
+    }
+
+    fn reverse_connection(&self, peer: Incarnation) -> Option<Mux> {
+        let link = self.links().get(&peer).cloned()?;
+        let failed_at = {
+            let state = link.state();
+            state.unreachable_at.filter(|_| !state.closed && state.mux.is_none())?
+        };
+        // A later connection may be from a peer that has just started, and whose port is open.
+        let accepted = self.0.accepted.muxes().remove(&peer)?;
+        accepted.into_iter().rfind(|mux| mux.is_usable() && mux.created() < failed_at)
+    }
+
     /// Keeps connections to all members, so that they exchange conditions and addresses without requests.
     pub(super) async fn keep_connected(self) {
         let pause = self.0.config.keep_connected;
@@ -214,8 +244,9 @@ impl Transport {
     fn dial_in_background(&self, link: Arc<PeerLink>) {
         let transport = self.clone();
         tokio::spawn(async move {
+            let began = Instant::now();
             let result = transport.dial(link.peer, link.failure_count()).await;
-            link.record_dial_result(result, &transport.0.config);
+            link.record_dial_result(result, began, &transport.0.config);
         });
     }
 

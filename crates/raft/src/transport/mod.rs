@@ -311,7 +311,7 @@ impl Transport {
         deadline: Duration,
     ) -> Result<Bytes, CallError> {
         let until = tokio::time::Instant::now() + deadline;
-        let mux = self.connection(peer, deadline).await?;
+        let mux = self.connection_for(kind, peer, deadline).await?;
         mux.call(kind, body, until.saturating_duration_since(tokio::time::Instant::now())).await
     }
 

@@ -97,6 +97,10 @@ impl Mux {
         &self.0.peer
     }
 
+    pub(super) fn created(&self) -> Instant {
+        self.0.created
+    }
+
     /// Returns whether new requests may use the connection.
     pub(super) fn is_usable(&self) -> bool {
         !self.0.retired.load(Ordering::Acquire) && !self.is_closing() && self.calls().closed.is_none()

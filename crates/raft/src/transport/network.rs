@@ -289,7 +289,7 @@ where
         let (previous, last) = (request.prev_log_id, request.last_log_id());
         let mux = match &self.mux {
             Some(mux) => mux,
-            None => self.mux.insert(self.transport.connection(self.target, self.connect).await?),
+            None => self.mux.insert(self.transport.connection_for(self.kind, self.target, self.connect).await?),
         };
         let pending = tokio::time::timeout(self.deadline, mux.start_call(self.kind, encode(request))).await;
         let pending =
