@@ -122,6 +122,8 @@ mod tests {
     use futures_util::poll;
 
     use super::*;
+    use crate::command::{Batch, CommandBody};
+    use crate::node::DiskAllowance;
 
     #[tokio::test]
     async fn a_closed_gate_holds_proposals_until_closed_is_dropped() {
@@ -153,6 +155,17 @@ mod tests {
         assert!(gate.acquire_permit(1).await.is_ok() && gate.close().is_some());
         drop(paused);
         assert!(write.await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_write_of_a_seal_passes_a_pause() {
+        let [leader] = crate::testing::cluster().await;
+        let (raft, second) = (&leader.raft, std::time::Duration::from_secs(1));
+        let _paused = raft.inner().gate.pause_writes();
+        for (allowance, passes) in [(DiskAllowance::LastSpace, false), (DiskAllowance::Seal, true)] {
+            let write = raft.propose_with_allowance(CommandBody::Batch(Batch::default()), allowance, second);
+            assert_eq!(tokio::time::timeout(2 * second, write).await.is_ok(), passes, "{allowance:?}");
+        }
     }
 
     #[tokio::test]

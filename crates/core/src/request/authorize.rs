@@ -721,7 +721,7 @@ impl AccessControl {
         let mut txn = self.state.begin_in(unsealed, caller.namespace());
         txn.raw_txn().bind_to_epoch(epoch);
         if seals {
-            txn.raw_txn().allow_last_disk_space();
+            txn.raw_txn().allow_for_seal();
         }
         txn.expect_revision(&keys::token(&caller.hash), caller.revision);
         let used = caller.entry.after_use(self.time.for_access(), limits::LAST_USE);

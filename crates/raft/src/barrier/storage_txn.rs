@@ -107,6 +107,11 @@ impl Txn {
         self.allowance = DiskAllowance::LastSpace;
     }
 
+    /// Also allows the commit while a restore has paused the writes. The restore then discards it.
+    pub fn allow_for_seal(&mut self) {
+        self.allowance = DiskAllowance::Seal;
+    }
+
     pub fn disk_allowance(&self) -> DiskAllowance {
         self.allowance
     }

@@ -19,8 +19,10 @@ pub enum DiskAllowance {
     Ordinary,
     /// Also half of the reserve.
     Reserve,
-    /// All space, including the rest of the log's files on a full disk. It is for an emergency seal.
+    /// All space, including the rest of the log's files on a full disk. It is for the login before an emergency seal.
     LastSpace,
+    /// The same for the seal itself, which does not wait for a restore either.
+    Seal,
 }
 
 impl Raft {
@@ -46,7 +48,7 @@ impl Raft {
         }
         // Seals and unseals may use the last space: an emergency seal must reach every node, and operators must be
         // able to end it.
-        let may_fill_disk = allowance == DiskAllowance::LastSpace
+        let may_fill_disk = allowance >= DiskAllowance::LastSpace
             || matches!(body, CommandBody::Seal { .. } | CommandBody::Unseal { .. });
         let has_reserve = allowance == DiskAllowance::Reserve && self.0.log.has_reserve();
         if !may_fill_disk && !has_reserve || self.fault().is_some() {
@@ -62,7 +64,9 @@ impl Raft {
         crate::observe!(let tag = proposing(&body));
         delay(DelayPoint::Proposal).await;
         let passed = match body {
-            CommandBody::Batch(_) if !may_fill_disk => self.0.gate.acquire_write_permit(bytes).await?,
+            CommandBody::Batch(_) if allowance != DiskAllowance::Seal => {
+                self.0.gate.acquire_write_permit(bytes).await?
+            }
             _ => self.0.gate.acquire_permit(bytes).await?,
         };
         let written = tokio::time::timeout(deadline, self.write_command(body, bytes)).await;
