@@ -13,6 +13,7 @@ use holdfast_backend::logical::Operation::{Delete, List, Read, Update};
 use holdfast_backend::logical::snapshot::RECOVER_HEADER;
 use holdfast_backend::logical::{Error, Request, Upload};
 use holdfast_base::limits::Limits;
+use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::delay::{DelayPoint, DelaySource, install};
 use holdfast_raft::observer::current_scope;
 use serde_json::{Value, json};
@@ -590,6 +591,26 @@ async fn a_restore_delays_the_rollback_of_a_change_that_was_under_way() {
     assert_eq!(count_calls(&iam, "DeleteUser"), 0);
     end_pause(&node, &skipped).await;
     wait_until("the user is deleted", async || count_calls(&iam, "DeleteUser") > 0).await;
+}
+
+#[tokio::test]
+async fn large_tokens_end_in_small_steps() {
+    let (node, skipped) = start_with_skipping_clock(None).await;
+    let count = async || node.core().raft.state().all_keys(&[Kind::Token as u8]).await.expect("keys").len();
+    for is_expiry in [true, false] {
+        let (parent, _) = node.create_token(&node.root, json!({ "ttl": "9h" })).await;
+        let before = count().await;
+        for _ in 0..12 {
+            node.create_token(&parent, json!({ "ttl": "1h", "meta": { "a": "x".repeat(400_000) } })).await;
+        }
+        let index = node.applied_index();
+        match is_expiry {
+            true => drop(skipped.fetch_add(7200, Ordering::SeqCst)),
+            false => drop(node.write("auth/token/revoke", json!({ "token": parent })).await),
+        }
+        wait_until("the tokens are deleted", async || count().await <= before).await;
+        assert!(node.applied_index() >= index + 4, "by expiry: {is_expiry}");
+    }
 }
 
 /// Allows this number of one-time passwords, and returns a token that may create them.

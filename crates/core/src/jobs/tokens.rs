@@ -43,12 +43,13 @@ pub(crate) async fn expire_tokens(
     let (from, to) =
         (index.key_at(start.unwrap_or_default()), queues::key_in(namespace, keys::expiry_upper_bound(now)));
     let listed = index.list(core, txn.raw_txn(), (&from, &to), size).await?;
-    let expired: Vec<(UnixTime, Hash)> = listed.iter().filter_map(|key| queues::parse_expiry(key)).collect();
+    let mut expired: Vec<(UnixTime, Hash)> = listed.iter().filter_map(|key| queues::parse_expiry(key)).collect();
     let (has_more, overdue) = (expired.len() == size, expired.first().map(|(at, _)| now.since(*at)));
     core.backlogs.record_step(Queue::Tokens(namespace), Step { items: expired.len(), page, has_more, overdue });
     holdfast_base::runtime::delay::hold_point("expired-tokens-listed").await;
     let Some(cubbyholes) = find_cubbyhole_prefix(core, unsealed).await? else { return Ok(false) };
-    txn.prefetch(expired.iter().map(|(_, hash)| keys::token(hash)).collect()).await?;
+    let loaded = txn.prefetch_page(expired.iter().map(|(_, hash)| keys::token(hash)).collect()).await?;
+    expired.truncate(loaded);
     let dependents = expired.iter().flat_map(|(_, hash)| cubbyholes.dependent_prefixes(hash));
     let empty = core.raft.state().are_prefixes_empty(dependents.map(|prefix| [prefix]).collect()).await?;
     for ((at, hash), empty) in expired.iter().zip(empty.as_chunks().0) {
@@ -122,11 +123,20 @@ pub(crate) async fn finish_revocations(
         }
         // The search for children does not join the read set, because then every node would repeat it in `apply`. This
         // is safe: a request that adds a child has the parent in its read set, and the parent is deleted.
-        let children = core.raft.state().keys(&from, &schema::prefix_end(&all), left).await?;
-        let hashes: Vec<Hash> = children.iter().filter_map(|key| keys::parse_child(key)).collect();
+        let mut children = core.raft.state().keys(&from, &schema::prefix_end(&all), left).await?;
+        let mut hashes: Vec<Hash> = children.iter().filter_map(|key| keys::parse_child(key)).collect();
+        let loaded = txn.prefetch_page(hashes.iter().map(keys::token).collect()).await?;
+        if loaded < hashes.len() {
+            // Large tokens end the step early.
+            children.truncate(loaded);
+            hashes.truncate(loaded);
+            left = loaded;
+            if loaded == 0 {
+                break;
+            }
+        }
         let left_behind = hashes.iter().map(|child| cubbyholes.dependent_prefixes(child)).collect();
         let bare = core.raft.state().are_prefixes_empty(left_behind).await?;
-        txn.prefetch(hashes.iter().map(keys::token).collect()).await?;
         for (child, is_bare) in hashes.into_iter().zip(bare) {
             txn.delete(keys::child(&hash, &child));
             if yields {
@@ -171,13 +181,18 @@ pub(super) async fn revoke_namespace_tokens(
     page: usize,
 ) -> Result<bool> {
     let all = keys::namespace_prefix(txn.namespace());
-    let index = core.raft.state().keys(&all, &schema::prefix_end(&all), page).await?;
+    let mut index = core.raft.state().keys(&all, &schema::prefix_end(&all), page).await?;
     let cubbyholes = find_cubbyhole_prefix(core, unsealed).await?;
     let cubbyholes = cubbyholes.ok_or_else(|| Error::Internal("the root has no cubbyhole mount".into()))?;
-    let hashes: Vec<Hash> = index.iter().filter_map(|key| keys::parse_of_namespace(key)).collect();
+    let mut hashes: Vec<Hash> = index.iter().filter_map(|key| keys::parse_of_namespace(key)).collect();
+    let loaded = txn.prefetch_page(hashes.iter().map(keys::token).collect()).await?;
+    if loaded < hashes.len() {
+        // The caller takes an empty page for the end.
+        index.truncate(loaded.max(1));
+        hashes.truncate(loaded.max(1));
+    }
     let dependents = hashes.iter().map(|hash| cubbyholes.dependent_prefixes(hash)).collect();
     let bare = core.raft.state().are_prefixes_empty(dependents).await?;
-    txn.prefetch(hashes.iter().map(keys::token).collect()).await?;
     for (hash, is_bare) in hashes.into_iter().zip(bare) {
         if let Some(entry) = token_store::get(txn, &hash).await? {
             token_store::revoke_in_background(txn, &unsealed.secrets.salt, &hash, &entry, is_bare);

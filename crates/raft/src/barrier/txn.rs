@@ -175,15 +175,31 @@ impl BarrierTxn {
     /// # Errors
     /// Like [`BarrierTxn::get`].
     pub async fn prefetch(&mut self, keys: Vec<Bytes>) -> Result<(), BarrierError> {
-        let stored = keys.into_iter().map(|key| self.namespace.into_stored_key(key));
-        let keys: Vec<Bytes> = stored.filter(|key| !self.cached.contains_key(key)).collect();
-        let found = self.txn.state().get_first(keys.clone(), KEPT_BYTES_MAX.saturating_sub(self.kept_bytes)).await?;
+        self.prefetch_until(keys, KEPT_BYTES_MAX).await.map(drop)
+    }
+
+    /// Like [`BarrierTxn::prefetch`], for the step of a job: stops when the transaction keeps a mebibyte. Returns the number of
+    /// keys before that point, which is at least one in a new transaction.
+    ///
+    /// # Errors
+    /// Like [`BarrierTxn::get`].
+    pub async fn prefetch_page(&mut self, keys: Vec<Bytes>) -> Result<usize, BarrierError> {
+        self.prefetch_until(keys, 1 << 20).await
+    }
+
+    async fn prefetch_until(&mut self, keys: Vec<Bytes>, bytes_max: usize) -> Result<usize, BarrierError> {
+        let count = keys.len();
+        let stored = keys.into_iter().map(|key| self.namespace.into_stored_key(key)).enumerate();
+        let (positions, keys): (Vec<usize>, Vec<Bytes>) =
+            stored.filter(|(_, key)| !self.cached.contains_key(key)).unzip();
+        let found = self.txn.state().get_first(keys.clone(), bytes_max.saturating_sub(self.kept_bytes)).await?;
+        let count = positions.get(found.len()).copied().unwrap_or(count);
         self.charge(total_and_largest(found.iter().flatten())).await?;
         for (key, found) in keys.into_iter().zip(found) {
             self.txn.expect_revision(&key, found.as_ref().map_or(0, |found| found.revision));
             self.decrypt_and_cache(key, found)?;
         }
-        Ok(())
+        Ok(count)
     }
 
     /// Counts `read` bytes for the request's meter and its tenant's memory. The caller decodes `decoded` of them at a time.
