@@ -42,6 +42,7 @@ pub mod pause;
 pub mod record_writer;
 pub mod relatives;
 pub mod replication;
+pub mod rewound_passwords;
 pub(crate) mod role;
 pub mod seal;
 pub mod self_init;

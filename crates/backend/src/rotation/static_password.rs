@@ -15,7 +15,7 @@ use holdfast_base::runtime::failpoint::mark_if;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 
 pub const STATIC_ROLES: &str = "static-roles/";
-const STATIC_PASSWORDS: &str = "static-passwords/";
+pub const STATIC_PASSWORDS: &str = "static-passwords/";
 
 /// Pause after the first failed rotation. Each further failure doubles it, up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_secs(4);
@@ -74,12 +74,26 @@ pub struct StaticPassword {
     /// Whether the role was created without a rotation, and has had none since. `rotated` is then its creation.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_deferred: bool,
+    /// The time of a later rotation that a restore has discarded. The service has the password of that rotation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub discarded_rotation: Option<UnixTime>,
 }
 
 impl StaticPassword {
     /// Returns whether the role waits for its first password, and so may still be rolled back.
     pub fn is_being_created(&self) -> bool {
         self.password.is_empty() && self.next.is_some() && !self.is_deferred
+    }
+
+    /// # Errors
+    /// If the service is known to have a later password. Clients that try this one could lock the account.
+    pub fn check_not_rewound(&self, call: &Call<'_>, role: &str) -> Result<()> {
+        let Some(time) = self.discarded_rotation else { return Ok(()) };
+        Err(Error::invalid(format!(
+            "a restore has brought back a password that was replaced at {}: set a new one with {}rotate-role/{role}",
+            time.rfc3339(),
+            call.mount
+        )))
     }
 
     pub fn time_until_rotation(&self, timing: &RotationTiming, now: UnixTime) -> Duration {
@@ -257,7 +271,8 @@ async fn end_refused_rotation<R: StaticAccount>(
         return Ok(keys.map(build_deletion).collect());
     }
     let (Some(role), Some(next)) = (role, held.next.take()) else { return Ok(Vec::new()) };
-    let unchanged = StaticPassword { is_unverified: false, ..held.clone().after_failure(now) };
+    let unchanged =
+        StaticPassword { is_unverified: false, discarded_rotation: None, ..held.clone().after_failure(now) };
     // Failed logins may lock the user, whose clients still have a password of their own. So only the first refusal gets one.
     if held.is_deferred {
         let is_changed = held.pause.is_zero()

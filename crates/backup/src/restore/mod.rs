@@ -113,9 +113,16 @@ pub(crate) async fn handle_order(
     RestoreOrder { file, argument, .. }: RestoreOrder,
 ) -> Result<Bytes, ProposeError> {
     let Order::Replace { options, undo_file } = decode(&argument).map_err(ProposeError::Refused)?;
-    let prepare: BoxFuture<'_, _> = Box::pin(save_undo_file(core, &file, options, undo_file));
+    let prepare: BoxFuture<'_, _> = Box::pin(async {
+        Ok((save_undo_file(core, &file, options, undo_file).await?, core.node.latest_rotations().await))
+    });
     match core.raft.restore_prepared(file, options.foreign, prepare).await {
-        Ok(undo) => Ok(encode(&OrderResult { undo: Some(undo), merge: None })),
+        Ok((undo, rotations)) => {
+            if !options.foreign {
+                Box::pin(core.node.mark_rewound_passwords(&rotations)).await;
+            }
+            Ok(encode(&OrderResult { undo: Some(undo), merge: None }))
+        }
         Err(Error::Unknown(reason)) => Err(ProposeError::Unknown(reason)),
         Err(Error::Unavailable(reason)) => Err(ProposeError::Refused(reason)),
         Err(Error::Standby) => Err(ProposeError::NotLeader),

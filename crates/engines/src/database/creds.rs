@@ -144,6 +144,7 @@ pub(super) async fn read_static_credentials(mut call: Call<'_>, name: &str) -> R
     let held: Option<StaticPassword> = json::get(call.txn, &role::static_password_key(name)).await?;
     let held = held.filter(|held| !held.password.is_empty());
     let held = held.ok_or_else(|| Error::invalid("the password of this role is not set yet"))?;
+    held.check_not_rewound(&call, name)?;
     let mut shown = json!({
         "username": role.username,
         "password": held.password,

@@ -89,6 +89,7 @@ pub(super) async fn read_credentials(call: Call<'_>, name: &str) -> Result<Respo
     if held.is_being_created() {
         return Err(Error::invalid("the password of this role is not set yet"));
     }
+    held.check_not_rewound(&call, name)?;
     let mut shown = role.to_json(&held);
     if held.is_deferred {
         shown["last_vault_rotation"] = json!(NEVER);
