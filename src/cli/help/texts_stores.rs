@@ -242,8 +242,8 @@ pub(super) const OPERATOR: &[CommandHelp] = &[
     help_entry(
         "operator change-seal",
         "Makes the cluster's seal match the seal stanzas: it adds, replaces and deletes the ways to unseal. Edit and \
-         reload all nodes first. Each node that answers tries the new seal; while a node is absent, the former seal \
-         stays beside it. The command needs sudo on sys/change-seal.",
+         reload all nodes first. Each node that answers tries the new seal; while a node is absent, you can only \
+         add a seal. The command needs sudo on sys/change-seal.",
         &[
             ("Apply the stanzas", "operator change-seal"),
             ("Replace a lost key while a node is down", "operator change-seal -force"),

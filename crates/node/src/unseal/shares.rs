@@ -241,7 +241,7 @@ impl Node {
                         seal than the cluster has (operator unseal -migrate)";
             return Err(Error::invalid(text));
         }
-        self.seals.expect_migration(migrates && self.seals.is_ready_to_migrate(&config)?);
+        self.seals.expect_migration(migrates);
         // The nodes learn of the commit one after the other, so the share waits a moment.
         if pending_seal(self).await?.is_some() && !self.pending_seals.wait_until_committed(UNSEAL_WAIT).await {
             let text = "this node was sealed and waits for a quorum to seal the others: enter the shares after that";

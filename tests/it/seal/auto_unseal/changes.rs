@@ -131,7 +131,7 @@ fn a_request_asks_the_nodes_and_an_absent_one_blocks_only_a_deletion() {
     others.iter().for_each(|node| replace_stanza(&cluster.nodes[*node], &numbered(2), &both));
     assert_contains_all(&change_seal(&cluster).status_and_body(), &["200", &name]);
     others.iter().for_each(|node| replace_stanza(&cluster.nodes[*node], &first, ""));
-    assert_contains_all(&change_seal(&cluster).status_and_body(), &["200", "The former seal can still unseal"]);
+    assert_contains_all(&change_seal(&cluster).status_and_body(), &["400", &name, "deletes a way to unseal"]);
     cluster.nodes[forgotten].start();
     all_open(&cluster);
 

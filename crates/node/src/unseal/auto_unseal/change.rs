@@ -2,11 +2,12 @@
 
 use super::checks::{CopyState, check_seal};
 use super::fetch_key::unwrap_with_any_kms;
-use super::key_copies::{commit_seal, create_key_copy, shares_copy, to_error};
+use super::key_copies::{commit_seal, create_key_copy, to_error};
 use super::members::{ask_members, hand_over_migration};
 use super::{Migration, Seal, lock};
 use crate::Node;
 use crate::seal::auto::{AutoSeal, RecoveryConfig, SealKeyCopy};
+use crate::seal::key::SHAMIR;
 use crate::seal::{SealKey, ShareParams};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::plain::{self, SealConfig};
@@ -15,7 +16,7 @@ use holdfast_raft::barrier::RootKey;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SealRequest {
-    /// Makes the seal match the stanzas of the active node, as far as the other nodes confirm it.
+    /// Makes the seal match the stanzas of the active node, if the other nodes agree.
     Checked,
     /// The same, without asking the other nodes.
     Forced,
@@ -23,114 +24,91 @@ pub enum SealRequest {
     NewKey,
 }
 
+const NO_STANZA: &str =
+    "the active node has no enabled seal stanza. To return to unseal keys, run `operator unseal -migrate`";
+const NOT_A_ROTATION: &str = "the stanzas differ from the cluster's seal: run `operator change-seal` first";
+const DELETES: &str = "The change deletes a way to unseal, which they may need: repair or remove them, or use `force`";
+const TRANSIT_CHAIN: &str =
+    "the transit server is itself sealed by transit, perhaps by this cluster: add a second seal";
+
 impl Node {
-    /// Changes the cluster's seal in one commit. Returns a warning if a part of the change has to wait.
+    /// Changes the cluster's seal in one commit. Returns a warning if nodes have not tried the new seal.
     pub async fn change_seal(&self, term: u64, request: SealRequest) -> Result<Option<String>> {
         let present = self.seal_config().await?.ok_or(Error::Sealed)?;
         let (auto, seals) = (AutoSeal::from_config(&present)?, self.seals.all_seals());
         self.seals.require_current().map_err(to_error)?;
         if self.seals.enabled().is_empty() {
-            return Err(Error::invalid(
-                "the active node has no enabled seal stanza: add one, and reload. To return to unseal keys, disable the \
-                 stanza, and run `operator unseal -migrate`",
-            ));
+            return Err(Error::invalid(NO_STANZA));
         }
         // If no stanza can decrypt the seal key, as after the loss of a KMS key, the cluster gets a new one.
-        let mut kept = None;
-        if let Some(auto) = auto.as_ref().filter(|_| request != SealRequest::NewKey) {
-            kept = unwrap_with_any_kms(self, auto).await.ok();
-        }
+        let kept = match auto.clone().filter(|_| request != SealRequest::NewKey) {
+            Some(auto) => unwrap_with_any_kms(self, &auto).await.ok().map(|key| (auto, key)),
+            None => None,
+        };
         let is_new_key = kept.is_none();
-        let key = kept.unwrap_or_else(|| SealKey::generate(&self.runtime.entropy));
-
-        // `others` begins with all present copies, and ends with those that the change deletes.
-        let (mut copies, mut others) = (Vec::new(), auto.as_ref().map(|auto| auto.copies.clone()).unwrap_or_default());
-        if auto.is_none() && !self.seals.has_shares() {
-            others.extend(shares_copy(self, &present, &key).await?);
-        }
-        let (mut wanted, mut adds_seal): (Vec<&Seal>, _) =
-            (seals.iter().filter(|seal| !seal.disabled).collect(), false);
-        // The first copy gives the seal its type.
-        wanted.sort_by_key(|seal| seal.kms.is_none());
-        for seal in &wanted {
+        let (mut new, key) = match kept {
+            Some((auto, key)) => (AutoSeal { copies: Vec::new(), ..auto }, key),
+            None => {
+                let key = SealKey::generate(&self.runtime.entropy);
+                (AutoSeal::new(&key, &root_key(self).await?, Vec::new(), &self.runtime.entropy), key)
+            }
+        };
+        // The loop leaves the copies that no enabled stanza names.
+        let (mut others, mut adds) = (auto.as_ref().map(|auto| auto.copies.clone()).unwrap_or_default(), false);
+        for seal in seals.iter().filter(|seal| !seal.disabled) {
             let check = check_seal(self, seal, &present, auto.as_ref()).await;
             let is_same_key = match (check.copy, check.failure) {
                 (CopyState::Unknown, Some(error)) => return Err(seal.to_error(error)),
                 (CopyState::Unreadable, _) => request == SealRequest::NewKey,
                 (state, _) => state == CopyState::Opens || check.is_rotated,
             };
-            adds_seal |= !is_same_key;
-            let own =
-                others.iter().position(|copy| is_same_key && seal.has_encrypted(copy)).map(|at| others.remove(at));
-            copies.push(match own.filter(|_| !is_new_key && check.copy == CopyState::Opens) {
+            adds |= !is_same_key;
+            let own = others.extract_if(.., |copy| is_same_key && seal.has_encrypted(copy)).next();
+            new.copies.push(match own.filter(|_| !is_new_key && check.copy == CopyState::Opens) {
                 Some(own) => own,
                 None => create_key_copy(self, seal, &present, &key).await?,
             });
         }
+        // The first copy gives the seal its type.
+        new.copies.sort_by_key(|copy| copy.kind == SHAMIR);
         // A disabled KMS can still unseal, so its copy stays as long as the seal key does.
-        let is_disabled = |copy: &mut SealKeyCopy| {
-            let owner = seals.iter().find(|seal| seal.has_encrypted(copy));
-            owner.is_some_and(|seal| seal.disabled && seal.kms.is_some())
-        };
-        let disabled: Vec<SealKeyCopy> = others.extract_if(.., is_disabled).collect();
-        if adds_seal || !others.is_empty() {
+        let owner = |copy: &SealKeyCopy| seals.iter().find(|seal| seal.kms.is_some() && seal.has_encrypted(copy));
+        let (disabled, deleted): (Vec<_>, Vec<_>) =
+            others.into_iter().partition(|copy| owner(copy).is_some_and(|it| it.disabled));
+        if adds || !deleted.is_empty() {
             if request == SealRequest::NewKey {
-                return Err(Error::invalid(
-                    "the stanzas differ from the cluster's seal: run `operator change-seal` first",
-                ));
+                return Err(Error::invalid(NOT_A_ROTATION));
             }
-            refuse_transit_chain(&wanted).await?;
+            refuse_transit_chain(&seals).await?;
         }
-
-        let mut new = match auto.clone().filter(|_| !is_new_key) {
-            Some(auto) => AutoSeal { copies, ..auto },
-            None => AutoSeal::new(&key, &root_key(self).await?, copies, &self.runtime.entropy),
-        };
         // Without recovery keys, the seal key takes their place.
         let recovery =
             if present.threshold == 0 { RecoveryConfig::none(&key) } else { RecoveryConfig::from_config(&present) };
-        let mut absent = String::new();
-        if request != SealRequest::Forced {
-            absent = ask_members(self, &new.config(recovery)).await?.require_consent()?;
+        let warning =
+            if request == SealRequest::Forced { None } else { ask_members(self, &new.config(recovery)).await? };
+        let retires_shares = auto.is_none() && !self.seals.has_shares();
+        if let Some(absent) = &warning
+            && (retires_shares || !deleted.is_empty() || is_new_key && !disabled.is_empty())
+        {
+            return Err(Error::invalid(format!("{absent}. {DELETES}")));
         }
-        let loses_copies = is_new_key && auto.is_some();
-        let mut warning = (!absent.is_empty()).then(|| format!("these nodes have not confirmed the seal: {absent}"));
-        if let Some(text) = &mut warning {
-            if loses_copies && adds_seal {
-                return Err(Error::invalid(format!(
-                    "{text}. No stanza decrypts the present key, so the change deletes all its copies: repair or remove \
-                     these nodes, or use `force`"
-                )));
-            }
-            if !loses_copies && !others.is_empty() {
-                text.push_str(". The former seal can still unseal: repeat the request when they answer");
-                new.copies.append(&mut others);
-            }
-        }
-        if !loses_copies {
-            new.copies.extend(disabled);
-        }
-        let config = new.config(recovery);
-        if config != present {
-            let names: Vec<&str> = new.copies.iter().map(|copy| copy.name.as_str()).collect();
-            let what = format!("an operator has changed the seal; these seals can unseal: {}", names.join(", "));
-            commit_seal(self, term, &present, &config, is_new_key.then_some(&key), &what).await?;
-        }
+        new.copies.extend(disabled.into_iter().filter(|_| !is_new_key));
+        let names: Vec<&str> = new.copies.iter().map(|copy| copy.name.as_str()).collect();
+        let what = format!("an operator has changed the seal; these seals can unseal: {}", names.join(", "));
+        commit_seal(self, term, &present, &new.config(recovery), is_new_key.then_some(&key), &what).await?;
         Ok(warning)
     }
 }
 
 /// Two clusters that are each other's only seal never unseal again. A server does not say who seals it, only the type.
-async fn refuse_transit_chain(seals: &[&Seal]) -> Result<()> {
-    for seal in seals {
+async fn refuse_transit_chain(seals: &[Seal]) -> Result<()> {
+    for seal in seals.iter().filter(|seal| !seal.disabled) {
         let Some(service) = &seal.kms else { return Ok(()) };
         if !seal.within_timeout(service.target()).await.map_err(to_error)?.is_sealed_by_transit {
             return Ok(());
         }
     }
-    Err(Error::invalid(
-        "the transit server is itself sealed by transit, perhaps by this cluster: add a second seal, such as `seal \"shamir\"`",
-    ))
+    Err(Error::invalid(TRANSIT_CHAIN))
 }
 
 /// Carries out the migration for which operators have entered the shares of `key` on this node.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::change::continue_migration;
-use super::key_copies::rewrap_rotated_keys;
+use super::key_copies::{cluster_id, rewrap_rotated_keys};
 use super::{CheckSchedule, Seal, lock};
 use crate::Node;
 use crate::seal::auto::{AutoSeal, SealKeyCopy};
@@ -210,7 +210,10 @@ async fn check_kms(
     // A disabled seal need not encrypt any more.
     let mut newest = None;
     if !seal.disabled {
-        seal.require_other_cluster(node).await?;
+        // This cluster as its own KMS passes every other test, until all nodes are sealed at once.
+        if service.target().await?.id == Some(cluster_id(node)) {
+            return Err(KmsError::configuration("its address leads to this cluster, which cannot unseal itself"));
+        }
         newest = Some(kms::probe(service, &node.runtime.entropy).await?);
     }
     let Some((auto, copy)) = own else { return Ok(check) };

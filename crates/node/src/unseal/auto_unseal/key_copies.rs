@@ -35,44 +35,32 @@ pub(super) async fn rewrap_rotated_keys(
             auto.copies[own] = create_key_copy(node, seal, present, &key).await?;
         }
     }
+    let config = auto.config(RecoveryConfig::from_config(present));
     // Each node has its own file with a static key.
     if rotated.iter().any(|seal| seal.kind == SealKind::Static) {
-        ask_members(node, &auto.config(RecoveryConfig::from_config(present))).await?.require_consent()?;
+        ask_members(node, &config).await?;
     }
-    let config = auto.config(RecoveryConfig::from_config(present));
     commit_seal(node, term, present, &config, None, "the seal key was encrypted again").await
 }
 
+/// The caller has checked the seal.
 pub(super) async fn create_key_copy(
     node: &Node,
     seal: &Seal,
-    present: &SealConfig,
+    config: &SealConfig,
     key: &SealKey,
 ) -> Result<SealKeyCopy> {
-    let copy = match seal.kms {
-        Some(_) => {
-            let wrapped = async {
-                seal.require_other_cluster(node).await?;
-                seal.wrap_seal_key(key, &cluster_id(node)).await
-            };
-            seal.within_timeout(wrapped).await
-        }
-        None => {
-            let missing =
-                || KmsError::needs_operator("it needs new recovery keys (operator rotate-keys -target=recovery)");
-            shares_copy(node, present, key).await?.ok_or_else(missing)
-        }
-    };
-    copy.map_err(|error| seal.to_error(error))
+    if seal.kms.is_some() {
+        let copy = seal.within_timeout(seal.wrap_seal_key(key, &cluster_id(node))).await;
+        return copy.map_err(|error| seal.to_error(error));
+    }
+    let missing =
+        || Error::invalid("the seal \"shamir\" needs new recovery keys (operator rotate-keys -target=recovery)");
+    let people = node.stored_shares_key(config).await?.ok_or_else(missing)?;
+    Ok(SealKeyCopy::by_shares(key, &people, &node.runtime.entropy))
 }
 
-/// Returns a copy that the present shares decrypt, if the cluster has stored the key for that.
-pub(super) async fn shares_copy(node: &Node, present: &SealConfig, key: &SealKey) -> Result<Option<SealKeyCopy>> {
-    let people = node.stored_shares_key(present).await?;
-    Ok(people.map(|people| SealKeyCopy::by_shares(key, &people, &node.runtime.entropy)))
-}
-
-fn cluster_id(node: &Node) -> String {
+pub(super) fn cluster_id(node: &Node) -> String {
     node.cached_secrets().map(|secrets| secrets.cluster.cluster_id.clone()).unwrap_or_default()
 }
 
@@ -85,6 +73,9 @@ pub(super) async fn commit_seal(
     new_key: Option<&SealKey>,
     what: &str,
 ) -> Result<()> {
+    if config == present {
+        return Ok(());
+    }
     let unsealed = node.require_unsealed().await?;
     let mut txn = node.state.begin_job(&unsealed, NamespaceId::ROOT, term);
     let key = schema::key(Kind::SealConfig, b"");
@@ -116,15 +107,6 @@ impl Seal {
                 Ok(SealKeyCopy::new(self.copy_name(), self.kind.name(), wrapped))
             }
             _ => Err(KmsError::configuration("the KMS did not decrypt what it had encrypted")),
-        }
-    }
-
-    /// Refuses a KMS that is this cluster. It passes every other test until all nodes are sealed at once.
-    pub(super) async fn require_other_cluster(&self, node: &Node) -> Result<(), KmsError> {
-        let Some(service) = &self.kms else { return Ok(()) };
-        match service.target().await?.id == Some(cluster_id(node)) {
-            true => Err(KmsError::configuration("its address leads to this cluster, which cannot unseal itself")),
-            false => Ok(()),
         }
     }
 

@@ -31,43 +31,23 @@ enum ChangeMessage {
     Migrate([u8; 32]),
 }
 
-#[derive(Default)]
-pub(super) struct MemberVerdicts {
-    objections: Vec<String>,
-    absent: Vec<String>,
-}
-
-impl MemberVerdicts {
-    /// Returns the names of the members that could not try the seal.
-    ///
-    /// # Errors
-    /// If the seal does not fit the stanzas of a member.
-    pub(super) fn require_consent(self) -> Result<String> {
-        match self.objections.is_empty() {
-            true => Ok(self.absent.join(", ")),
-            false => Err(Error::invalid(format!(
-                "the seal was not changed: {}. Give all nodes the same stanzas, and reload them",
-                self.objections.join("; ")
-            ))),
-        }
-    }
-}
-
-/// Lets the other members try a new seal, also the sealed ones.
-pub(super) async fn ask_members(node: &Node, config: &SealConfig) -> Result<MemberVerdicts> {
+/// Lets the other members try a new seal, also the sealed ones. Returns a warning if some could not try it.
+///
+/// # Errors
+/// If the seal does not fit the stanzas of a member.
+pub(super) async fn ask_members(node: &Node, config: &SealConfig) -> Result<Option<String>> {
     let message = encode(&ChangeMessage::Try(without_root_key(config)?));
-    let members = node.raft.other_key_holders();
-    let calls =
-        members.keys().map(|id| node.raft.transport().call(*id, MessageKind::SealChange, message.clone(), TRIAL_WAIT));
-    let replies = join_all(calls).await;
-    let mut verdicts = MemberVerdicts::default();
+    let (members, transport) = (node.raft.other_key_holders(), node.raft.transport());
+    let calls = members.keys().map(|id| transport.call(*id, MessageKind::SealChange, message.clone(), TRIAL_WAIT));
+    let (replies, mut absent) = (join_all(calls).await, Vec::new());
     for (label, reply) in members.into_values().zip(replies) {
         match reply.ok().and_then(|reply| decode::<Option<String>>(&reply).ok()) {
-            Some(objection) => verdicts.objections.extend(objection.map(|text| format!("node {label}: {text}"))),
-            None => verdicts.absent.push(label),
+            Some(Some(why)) => return Err(Error::invalid(format!("the seal was not changed: node {label}: {why}"))),
+            Some(None) => {}
+            None => absent.push(label),
         }
     }
-    Ok(verdicts)
+    Ok((!absent.is_empty()).then(|| format!("these nodes have not tried the new seal: {}", absent.join(", "))))
 }
 
 pub(super) async fn hand_over_migration(node: &Node, key: &SealKey) -> Result<()> {

@@ -77,7 +77,6 @@ impl Seal {
         self.may_decrypt(copy) && (self.kms.is_none() || copy.name == self.copy_name())
     }
 
-    /// Returns its copy of the seal key. A later copy with the same name is of a former key, and waits for its deletion.
     fn own_copy<'a>(&self, auto: &'a AutoSeal) -> Option<&'a SealKeyCopy> {
         auto.copies.iter().find(|copy| self.has_encrypted(copy))
     }
