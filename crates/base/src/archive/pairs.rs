@@ -3,7 +3,6 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::ArchiveError;
-use crate::records::key_text;
 
 /// Maximum size of a record. The peers limit records by the size of their log entries, a few MiB.
 const RECORD_BYTES_MAX: usize = 64 << 20;
@@ -26,13 +25,6 @@ pub fn append_record(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
         put_varint(out, bytes.len());
         out.extend_from_slice(bytes);
     }
-}
-
-/// Appends a record with the text of its key.
-pub fn put_record(page: &mut Vec<u8>, key: &[u8], value: &[u8]) {
-    let mut text = Vec::with_capacity(key_text::length(key));
-    key_text::append_text(&mut text, key);
-    append_record(page, &text, value);
 }
 
 /// Reads records from data that arrives in pieces.

@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 
 use super::schema::{self, Kind, NAMES};
+use crate::archive::pairs;
 
 /// Beginning of the keys of a mount's data.
 const DATA: &str = "logical/";
@@ -15,6 +16,13 @@ const DATA: &str = "logical/";
 const DATA_HEAD: usize = 21;
 
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
+
+/// Appends a record of an archive, with the text of its key.
+pub fn put_record(page: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+    let mut text = Vec::with_capacity(length(key));
+    append_text(&mut text, key);
+    pairs::append_record(page, &text, value);
+}
 
 /// Appends the text of a key.
 pub fn append_text(out: &mut Vec<u8>, key: &[u8]) {

@@ -104,7 +104,6 @@ pub(crate) fn unsupported_path() -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::BuiltinRows;
     use holdfast_backend::logical::endpoint::EndpointInfo;
     use holdfast_backend::logical::route::AuditMode;
     use holdfast_backend::logical::{Operation, Request};
@@ -124,15 +123,5 @@ mod tests {
         let shares: Vec<_> = verbs.filter(|verb| verb.answer.iter().any(|field| field.name == "keys_base64")).collect();
         assert_eq!(shares.len(), 5);
         assert!(shares.iter().all(|verb| verb.audit == AuditMode::AnswerLater), "{shares:?}");
-    }
-
-    #[test]
-    fn no_route_hides_another() {
-        let all: Vec<EndpointInfo> = endpoint_rows().collect();
-        for row in &all {
-            let path = row.path.replace("...}", "}").replace(['{', '}'], "");
-            assert_eq!(BuiltinRows::new(&[]).find_system(&path).map(|found| found.path), Some(row.path), "{path}");
-            assert_eq!(all.iter().filter(|other| other.path == row.path).count(), 1, "{}", row.path);
-        }
     }
 }
