@@ -95,6 +95,12 @@ fn several_listeners_each_with_its_own_rules() {
     assert!(curl(&["--unix-socket", &path, "http://localhost/v1/sys/seal-status"]).0);
     cluster.nodes[0].terminate();
     assert!(!socket.exists());
+    // A socket that the server cannot connect to is not stale.
+    let _foreign = std::os::unix::net::UnixDatagram::bind(&socket).expect("a socket");
+    second.nodes[0].spawn(&[&format!("-config={}", config.display())]);
+    assert!(!second.nodes[0].wait_for_exit(20).success());
+    assert_contains_all(&second.nodes[0].log(), &["another process may use this socket"]);
+    std::fs::remove_file(&socket).expect("the socket has stayed");
     // A file that is no socket is not replaced.
     std::fs::write(&socket, "kept").expect("a file");
     second.nodes[0].spawn(&[&format!("-config={}", config.display())]);

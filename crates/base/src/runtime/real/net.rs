@@ -67,14 +67,21 @@ impl NetworkSource for RealNetwork {
 
     fn listen_unix(&self, file: &SocketFile) -> io::Result<Listener> {
         let path = &file.path;
-        if std::os::unix::net::UnixStream::connect(path).is_ok() {
-            return Err(io::Error::new(io::ErrorKind::AddrInUse, "another process listens on this socket"));
-        }
         match fs::symlink_metadata(path) {
             Ok(file) if !file.file_type().is_socket() => {
                 return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the path exists and is not a socket"));
             }
-            Ok(_) => fs::remove_file(path)?,
+            // Only a refusal proves that nobody listens. The socket's mode may also keep this process out.
+            Ok(_) => match std::os::unix::net::UnixStream::connect(path) {
+                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(path)?,
+                Err(error) => {
+                    let text = format!("another process may use this socket ({error}): remove it if none does");
+                    return Err(io::Error::new(io::ErrorKind::AddrInUse, text));
+                }
+                Ok(_) => {
+                    return Err(io::Error::new(io::ErrorKind::AddrInUse, "another process listens on this socket"));
+                }
+            },
             Err(_) => {}
         }
         let listener = tokio::net::UnixListener::bind(path)?;
