@@ -149,17 +149,13 @@ impl TokenParams {
             ("token_period", &mut self.period),
             ("token_ttl", &mut self.ttl),
         ] {
-            if let Some(given) = request.duration(field)? {
-                *duration = given;
-            }
+            *duration = request.duration(field)?.unwrap_or(*duration);
         }
         for (field, own) in [
             ("token_no_default_policy", &mut self.no_default_policy),
             ("token_strictly_bind_ip", &mut self.strictly_bind_ip),
         ] {
-            if let Some(flag) = request.flag(field)? {
-                *own = flag;
-            }
+            *own = request.flag(field)?.unwrap_or(*own);
         }
         if let Some(metadata) = request.text_map("alias_metadata")? {
             check_metadata("alias_metadata", &metadata)?;

@@ -123,14 +123,6 @@ impl RequestHead {
                 data.extend(parse_basic_auth(headers)?);
                 data
             }
-            // Vault's Go client writes this field with a capital. If it were ignored, the new keys would have no backup.
-            Operation::Update if matches!(self.path.as_str(), "sys/rekey/init" | "sys/rekey-recovery-key/init") => {
-                let mut data = fields::parse_body(body, self.is_form)?;
-                if let Some(backup) = data.remove("Backup") {
-                    data.entry("backup").or_insert(backup);
-                }
-                data
-            }
             _ => fields::parse_body(body, self.is_form)?,
         })
     }
@@ -386,7 +378,6 @@ mod tests {
             ("PUT", "/v1/a/b?dry-run", "", "Update a/b {\"dry-run\":\"\"}"),
             ("DELETE", "/v1/a/b", "{\"dry_run\":true,\"a\":1}", "Delete a/b {\"dry_run\":true}"),
             ("GET", "/v1/a/b", "no JSON", "Read a/b {}"),
-            ("PUT", "/v1/sys/rekey/init", "{\"Backup\":true}", "Update sys/rekey/init {\"backup\":true}"),
             ("PATCH", "/v1/a/b", "{\"k\":null}", "Patch a/b {\"k\":null}"),
             ("DELETE", "/v1/a/b?versions=1&versions=2", "", "Delete a/b {\"versions\":[\"1\",\"2\"]}"),
             ("GET", "/v1/sys/mounts?help=1", "", "Help sys/mounts {}"),

@@ -130,9 +130,7 @@ impl ConnectionSettings {
                 *time = given;
             }
         }
-        if let Some(size) = request.integer("max_page_size")? {
-            self.max_page_size = size;
-        }
+        self.max_page_size = request.integer("max_page_size")?.unwrap_or(self.max_page_size);
         check_urls("url", &self.url)?;
         if self.url.trim().is_empty() {
             return Err(Error::field("url", "expected an address such as ldaps://ldap.example"));

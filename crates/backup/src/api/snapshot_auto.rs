@@ -66,7 +66,7 @@ pub(crate) const FIELDS: &[Field] = &[
         "Whether to store the newest snapshot also as `latest.snap`; only in object stores.",
     ),
     Field::new("storage_type", FieldKind::Text, "Type of the storage: `local`, `aws-s3`, `google-gcs` or `azure-blob`.")
-        .one_of(&["local", "aws-s3", "google-gcs", "azure-blob"]).checked_by_function()
+        .one_of(&["local", "aws-s3", "google-gcs", "azure-blob"]).or_blank()
         .main(),
     Field::new("local_max_space", FieldKind::Integer, "Maximum size of all snapshots together, in bytes; 0 for no limit, which `archive_interval` needs.")
         .main(),
@@ -422,10 +422,6 @@ fn update_schedule(before: Option<Schedule>, request: &Request) -> Result<Schedu
     let storage_type = text("storage_type")?.or_else(|| was.map(|was| was.storage_kind().to_string()));
     let storage_type = storage_type.ok_or_else(|| needed("storage_type"))?;
     let begin = STORES.iter().find(|(kind, _)| *kind == storage_type).map(|(_, begin)| *begin);
-    if begin.is_none() && storage_type != LOCAL {
-        let kinds = STORES.map(|(kind, _)| kind).join(", ");
-        return Err(Error::field("storage_type", &format!("{storage_type:?} must be one of {LOCAL}, {kinds}")));
-    }
     // Settings for another type of store do not apply to this one.
     let same = was.filter(|was| was.storage_kind() == storage_type);
     let mut settings = same.map(|was| was.settings.clone()).unwrap_or_default();

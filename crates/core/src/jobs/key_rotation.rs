@@ -90,9 +90,7 @@ impl Schedule {
 
     /// Changes the fields that a request contains.
     pub(crate) fn apply_fields(&mut self, request: &Request) -> Result<()> {
-        if let Some(enabled) = request.flag("enabled")? {
-            self.enabled = enabled;
-        }
+        self.enabled = request.flag("enabled")?.unwrap_or(self.enabled);
         if let Some(interval) = request.duration("interval")? {
             if !interval.is_zero() && interval < INTERVAL_MIN {
                 return Err(Error::invalid("interval must be greater or equal to 24h0m0s"));

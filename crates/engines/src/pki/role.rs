@@ -177,10 +177,8 @@ impl Role {
         if role.key_type != "any" {
             role.key_bits = key_pair::key_bits(key_pair::parse_key_kind(&role.key_type, role.key_bits)?).into();
         }
-        match role.serial_number_source.as_str() {
-            "json-csr" | "json" => {}
-            "" => role.serial_number_source = "json-csr".into(),
-            _ => return Err(Error::field("serial_number_source", "expected 'json-csr' or 'json'")),
+        if role.serial_number_source.is_empty() {
+            role.serial_number_source = "json-csr".into();
         }
         let is_any_of = |way: &String, known: &[&str]| known.contains(&way.to_ascii_lowercase().as_str());
         let ways = &role.cn_validations;

@@ -69,7 +69,9 @@ const ROLE_RULES: &[Field] = &[
         FieldKind::Text,
         "Source of the subject's serial number: `json-csr` (the default) or `json`.",
     )
-    .defaults_to("json-csr"),
+    .defaults_to("json-csr")
+    .one_of(&["json-csr", "json"])
+    .or_blank(),
     Field::new("allowed_user_ids", FieldKind::List, "Allowed user ids of the subject."),
     Field::new("use_csr_common_name", FieldKind::Flag, "Whether the common name comes from the CSR; default true.")
         .defaults_to("true"),

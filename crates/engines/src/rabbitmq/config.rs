@@ -57,7 +57,7 @@ pub(super) async fn write_connection(call: Call<'_>) -> Result<Effect> {
             "expected the URL of the management API, such as https://HOST:15671",
         ));
     }
-    if call.request.flag("verify_connection")?.unwrap_or(true) && call.told.is_none() {
+    if call.request.flag("verify_connection")? == Some(true) && call.told.is_none() {
         return Ok(Effect::Ask(json!(connection)));
     }
     record::put(call.txn, CONNECTION, &connection);

@@ -56,9 +56,6 @@ pub(super) struct Role {
     pub unfilled_extension: Option<String>,
 }
 
-/// Signature algorithms of RSA issuers. Hosts refuse `ssh-rsa`, which stands for SHA-1, so SHA-256 is used for it, too.
-const ALGORITHMS: [&str; 4] = ["default", "ssh-rsa", "rsa-sha2-256", "rsa-sha2-512"];
-
 impl Role {
     /// Reads a role from a request.
     ///
@@ -77,10 +74,7 @@ impl Role {
         let flag = |field: &str| Ok::<_, Error>(request.flag(field)?.unwrap_or(false));
         let seconds = |field: &str| Ok::<_, Error>(request.duration(field)?.map(|time| time.as_secs()));
         let algorithm_signer = request.text("algorithm_signer")?.filter(|name| !name.is_empty());
-        let algorithm_signer = algorithm_signer.unwrap_or_else(|| ALGORITHMS[0].into());
-        if !ALGORITHMS.contains(&algorithm_signer.as_str()) {
-            return Err(Error::field("algorithm_signer", &format!("expected one of {}", ALGORITHMS.join(", "))));
-        }
+        let algorithm_signer = algorithm_signer.unwrap_or_else(|| "default".into());
         let role = Role {
             key_type: text("key_type")?.to_ascii_lowercase(),
             default_user: text("default_user")?,

@@ -280,7 +280,10 @@ const ROLE: &[Field] = &[
     Field::new("cidr_list", FieldKind::List, "For `otp`: blocks of the addresses of hosts."),
     Field::new("exclude_cidr_list", FieldKind::List, "For `otp`: blocks that are left out of cidr_list."),
     PORT,
-    Field::new("algorithm_signer", FieldKind::Text, "Signature algorithm of an RSA issuer."),
+    // Hosts refuse `ssh-rsa`, which stands for SHA-1, so SHA-256 is used for it, too.
+    Field::new("algorithm_signer", FieldKind::Text, "Signature algorithm of an RSA issuer.")
+        .one_of(&["default", "ssh-rsa", "rsa-sha2-256", "rsa-sha2-512"])
+        .or_blank(),
     Field::new("allow_user_certificates", FieldKind::Flag, "Whether the role signs certificates of users.").main(),
     Field::new("allow_host_certificates", FieldKind::Flag, "Whether the role signs certificates of hosts.").main(),
     Field::new("allowed_domains", FieldKind::List, "Domains of hosts; `*` for all."),

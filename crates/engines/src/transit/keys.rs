@@ -130,9 +130,7 @@ pub(super) async fn configure(mut call: Call<'_>, name: &str) -> Result<Response
         let text = format!("cannot set min decryption version: versions before {} were removed", key.min_available);
         return Err(Error::invalid(text));
     }
-    if let Some(deletable) = request.flag("deletion_allowed")? {
-        key.deletable = deletable;
-    }
+    key.deletable = request.flag("deletion_allowed")?.unwrap_or(key.deletable);
     // These permissions cannot be withdrawn, because somebody may have used them already.
     key.exportable |= request.flag("exportable")?.unwrap_or(false);
     key.plaintext_backup |= request.flag("allow_plaintext_backup")?.unwrap_or(false);

@@ -143,9 +143,7 @@ async fn write(call: Call<'_>, request: &Request, name: &str, found: Option<Role
 
 /// Changes the fields that the request gives.
 fn apply_fields(role: &mut Role, request: &Request, is_new: bool) -> Result<()> {
-    if let Some(flag) = request.flag("bind_secret_id")? {
-        role.bind_secret_id = flag;
-    }
+    role.bind_secret_id = request.flag("bind_secret_id")?.unwrap_or(role.bind_secret_id);
     if let Some(flag) = request.flag("local_secret_ids")? {
         if !is_new && flag != role.local_secret_ids {
             return Err(Error::invalid("local_secret_ids can only be modified during role creation"));
@@ -160,9 +158,7 @@ fn apply_fields(role: &mut Role, request: &Request, is_new: bool) -> Result<()> 
         role.secret_id_num_uses =
             u64::try_from(uses).map_err(|_| Error::invalid("secret_id_num_uses cannot be negative"))?;
     }
-    if let Some(ttl) = request.duration("secret_id_ttl")? {
-        role.secret_id_ttl = ttl;
-    }
+    role.secret_id_ttl = request.duration("secret_id_ttl")?.unwrap_or(role.secret_id_ttl);
     if let Some(id) = request.text("role_id")? {
         if id.is_empty() {
             return Err(Error::invalid("missing role_id"));

@@ -167,9 +167,7 @@ pub(super) async fn write_client_config(call: Call<'_>) -> Result<Response> {
         }
         config.use_sts_region_from_client = is_on;
     }
-    if let Some(retries) = request.integer("max_retries")? {
-        config.max_retries = retries;
-    }
+    config.max_retries = request.integer("max_retries")?.unwrap_or(config.max_retries);
     if let Some(names) = request.list("allowed_sts_header_values")? {
         config.allowed_sts_header_values = names;
     }

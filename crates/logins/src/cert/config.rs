@@ -27,9 +27,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
 
 pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     let mut config = load(call.txn).await?;
-    if let Some(flag) = call.request.flag("disable_binding")? {
-        config.disable_binding = flag;
-    }
+    config.disable_binding = call.request.flag("disable_binding")?.unwrap_or(config.disable_binding);
     if let Some(flag) = call.request.flag("enable_identity_alias_metadata")? {
         config.enable_identity_alias_metadata = flag;
     }

@@ -79,9 +79,7 @@ impl Settings {
             ("ocsp_fail_open", &mut self.fail_open),
             ("ocsp_query_all_servers", &mut self.query_all_servers),
         ] {
-            if let Some(given) = request.flag(field)? {
-                *flag = given;
-            }
+            *flag = request.flag(field)?.unwrap_or(*flag);
         }
         if let Some(given) = request.text("ocsp_ca_certificates")? {
             let decoded = STANDARD.decode(given.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
@@ -97,12 +95,8 @@ impl Settings {
             }
             self.servers_override = given;
         }
-        if let Some(given) = request.duration("ocsp_this_update_max_age")? {
-            self.this_update_max_age = given;
-        }
-        if let Some(given) = request.integer("ocsp_max_retries")? {
-            self.max_retries = given;
-        }
+        self.this_update_max_age = request.duration("ocsp_this_update_max_age")?.unwrap_or(self.this_update_max_age);
+        self.max_retries = request.integer("ocsp_max_retries")?.unwrap_or(self.max_retries);
         Ok(())
     }
 

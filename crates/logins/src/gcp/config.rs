@@ -166,9 +166,7 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
             config.custom_endpoint.insert(name, url);
         }
     }
-    if let Some(email) = request.text("service_account_email")? {
-        config.service_account_email = email;
-    }
+    config.service_account_email = request.text("service_account_email")?.unwrap_or(config.service_account_email);
     store(call.txn, &config);
     root_key::forget_unknown_keys(call.txn);
     Ok(Response::empty())

@@ -172,9 +172,7 @@ fn apply_fields(role: &mut Role, request: &Request) -> Result<()> {
         ("user_claim_json_pointer", &mut role.user_claim_json_pointer),
         ("verbose_oidc_logging", &mut role.verbose_oidc_logging),
     ] {
-        if let Some(given) = request.flag(field)? {
-            *flag = given;
-        }
+        *flag = request.flag(field)?.unwrap_or(*flag);
     }
     role.globs = request.text("bound_claims_type")?.map_or(role.globs, |kind| kind == "glob");
     if let Some(given) = request.text_map("claim_mappings")? {

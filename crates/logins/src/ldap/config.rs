@@ -261,9 +261,7 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
         }
     }
     for (field, flag) in config.flag_fields_mut() {
-        if let Some(given) = request.flag(field)? {
-            *flag = given;
-        }
+        *flag = request.flag(field)?.unwrap_or(*flag);
     }
     config.connection.apply_fields(request)?;
     if (&before.binddn, &before.bindpass) != (&config.binddn, &config.bindpass) {

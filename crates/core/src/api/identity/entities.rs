@@ -70,9 +70,7 @@ pub(super) async fn write_entity(core: &Core, context: &mut EndpointContext<'_>,
     if let Some(policies) = context.request.list("policies")? {
         entity.policies = policies_to_store(&policies)?;
     }
-    if let Some(disabled) = context.request.flag("disabled")? {
-        entity.disabled = disabled;
-    }
+    entity.disabled = context.request.flag("disabled")?.unwrap_or(entity.disabled);
     entity.updated = context.now;
     store::change_entity(context.txn, old.as_ref(), Some(&entity));
     Ok(match old {

@@ -382,15 +382,9 @@ fn store_policy(
     found: Option<&VersionedRecord<PolicyRecord>>,
 ) -> Result<()> {
     policy.checked = request.integer(CAS.name)?.is_some();
-    if let Some(required) = request.flag(CAS_REQUIRED.name)? {
-        policy.cas_required = required;
-    }
-    if let Some(allow) = request.flag(SLASHES.name)? {
-        policy.slashes_in_templates = allow;
-    }
-    if let Some(allow) = request.flag(WILDCARDS.name)? {
-        policy.wildcards_in_templates = allow;
-    }
+    policy.cas_required = request.flag(CAS_REQUIRED.name)?.unwrap_or(policy.cas_required);
+    policy.slashes_in_templates = request.flag(SLASHES.name)?.unwrap_or(policy.slashes_in_templates);
+    policy.wildcards_in_templates = request.flag(WILDCARDS.name)?.unwrap_or(policy.wildcards_in_templates);
     if let Some(end) = requested_expiry(request, policy.modified)? {
         if end <= policy.modified {
             return Err(Error::invalid("refusing to update policy as expiration time has already elapsed"));

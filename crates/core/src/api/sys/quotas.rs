@@ -160,12 +160,8 @@ async fn write_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Res
     relative = read("rate_limit_exempt_paths")?.unwrap_or(relative);
     absolute = read("absolute_rate_limit_exempt_paths")?.unwrap_or(absolute);
     common.exempt_paths = relative.into_iter().chain(absolute.iter().map(|path| format!("/{path}"))).collect();
-    if let Some(flag) = context.request.flag("enable_rate_limit_response_headers")? {
-        common.headers = flag;
-    }
-    if let Some(flag) = context.request.flag("enable_rate_limit_audit_logging")? {
-        common.audited = flag;
-    }
+    common.headers = context.request.flag("enable_rate_limit_response_headers")?.unwrap_or(common.headers);
+    common.audited = context.request.flag("enable_rate_limit_audit_logging")?.unwrap_or(common.audited);
     settings::put(context.txn, COMMON, &common);
     Ok(Response::empty())
 }
@@ -364,9 +360,7 @@ async fn write_lease_count(core: &Core, context: &mut EndpointContext<'_>) -> Re
     if let Some(path) = request.text("path")? {
         rule.path = path.trim_start_matches('/').to_string();
     }
-    if let Some(role) = request.text("role")? {
-        rule.role = role;
-    }
+    rule.role = request.text("role")?.unwrap_or(rule.role);
     if let Some(flag) = request.flag("inheritable")?.or(is_new.then_some(rule.path.is_empty())) {
         rule.inheritable = flag;
     }
@@ -412,14 +406,10 @@ fn update_rate_limit(rule: &mut RateLimit, request: &Request) -> Result<()> {
     if let Some(interval) = request.duration("interval")? {
         rule.interval = if interval.is_zero() { Duration::from_secs(1) } else { interval };
     }
-    if let Some(block) = request.duration("block_interval")? {
-        rule.block_interval = block;
-    }
+    rule.block_interval = request.duration("block_interval")?.unwrap_or(rule.block_interval);
     if let Some(role) = request.text("role")? {
         rule.role = role;
     }
-    if let Some(flag) = request.flag("inheritable")? {
-        rule.inheritable = flag;
-    }
+    rule.inheritable = request.flag("inheritable")?.unwrap_or(rule.inheritable);
     Ok(())
 }

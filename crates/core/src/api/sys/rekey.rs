@@ -87,6 +87,7 @@ const INIT_FIELDS: &[Field] = &[
     ),
     Field::new("pgp_keys", FieldKind::List, "A PGP key in base64 for each new share, which encrypts the share."),
     Field::new("backup", FieldKind::Flag, "Whether to keep a backup of the encrypted shares until it is deleted."),
+    Field::new("Backup", FieldKind::Flag, "The spelling of `backup` that Vault's Go client sends.").deprecated(),
 ];
 const SHARE_FIELDS: &[Field] = &[
     Field::new("key", FieldKind::Text, "A share, in hex or base64.").required().checked_by_function().secret(),
@@ -788,7 +789,7 @@ async fn parse_new_shares(core: &Core, family: AttemptAuth, request: &Request) -
         PgpError::Count if family == AttemptAuth::Open => Error::invalid("incorrect number of PGP keys for rekey"),
         error => Error::invalid(format!("invalid {} seal configuration: {error}", words.kind)),
     })?;
-    let backup = request.flag("backup")?.unwrap_or(false);
+    let backup = request.flag("backup")?.or(request.flag("Backup")?).unwrap_or(false);
     if backup && holders.is_empty() {
         let text = "cannot request a backup of the new keys without providing PGP keys for encryption";
         return Err(Error::invalid(text));

@@ -137,9 +137,7 @@ async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: Mount
     }
     tune_ttls(&mut mount, &request.data)?;
     apply_tune_settings(&mut mount, &request.data)?;
-    if let Some(description) = request.text("description")? {
-        mount.description = description;
-    }
+    mount.description = request.text("description")?.unwrap_or(mount.description);
     if let Some(options) = request.text_map("options")?.filter(|options| !options.is_empty()) {
         let version = |mount: &Mount| mount.options.get("version").cloned().unwrap_or_else(|| "1".into());
         let before = version(&mount);

@@ -95,9 +95,6 @@ async fn write_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Res
         Some(text) if !text.trim().is_empty() => vec![text.trim().to_string()],
         _ => context.request.list("values")?.unwrap_or_default(),
     };
-    if values.is_empty() {
-        return Err(Error::invalid("header and values must be specified"));
-    }
     all.insert(key.clone(), (name, values));
     if all.len() > UI_HEADERS_MAX {
         return Err(Error::invalid(format!("there are already {UI_HEADERS_MAX} headers, which is the maximum")));

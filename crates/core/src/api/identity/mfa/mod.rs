@@ -129,9 +129,7 @@ pub(super) async fn write_method(core: &Core, context: &mut EndpointContext<'_>)
         }
         method.name = name;
     }
-    if let Some(issuer) = optional_text(context, "issuer")? {
-        method.issuer = issuer;
-    }
+    method.issuer = optional_text(context, "issuer")?.unwrap_or(method.issuer);
     if method.issuer.is_empty() {
         return Err(Error::invalid("issuer must be set"));
     }

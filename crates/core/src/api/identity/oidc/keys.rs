@@ -225,15 +225,9 @@ pub(super) async fn write_key(core: &Core, context: &mut EndpointContext<'_>) ->
     let is_new = found.is_none();
     let mut key =
         found.unwrap_or_else(|| NamedKey { rotation_period: DAY, verification_ttl: DAY, ..NamedKey::default() });
-    if let Some(period) = context.request.duration("rotation_period")? {
-        key.rotation_period = period;
-    }
-    if let Some(ttl) = context.request.duration("verification_ttl")? {
-        key.verification_ttl = ttl;
-    }
-    if let Some(ids) = context.request.list("allowed_client_ids")? {
-        key.allowed_client_ids = ids;
-    }
+    key.rotation_period = context.request.duration("rotation_period")?.unwrap_or(key.rotation_period);
+    key.verification_ttl = context.request.duration("verification_ttl")?.unwrap_or(key.verification_ttl);
+    key.allowed_client_ids = context.request.list("allowed_client_ids")?.unwrap_or(key.allowed_client_ids);
     if key.rotation_period < Duration::from_secs(60) {
         return Err(Error::invalid("rotation_period must be at least one minute"));
     }

@@ -146,15 +146,9 @@ pub(crate) async fn write_role(core: &Core, context: &mut EndpointContext<'_>) -
     let found = find_role(context).await?;
     let mut role =
         found.unwrap_or_else(|| Role { ttl: DAY, client_id: core.runtime.entropy.base62(26), ..Role::default() });
-    if let Some(key) = optional_text(context, "key")? {
-        role.key = key;
-    }
-    if let Some(id) = optional_text(context, "client_id")? {
-        role.client_id = id;
-    }
-    if let Some(ttl) = context.request.duration("ttl")? {
-        role.ttl = ttl;
-    }
+    role.key = optional_text(context, "key")?.unwrap_or(role.key);
+    role.client_id = optional_text(context, "client_id")?.unwrap_or(role.client_id);
+    role.ttl = context.request.duration("ttl")?.unwrap_or(role.ttl);
     if let Some(given) = context.request.text("template")? {
         role.template = template::parse_template(&given)?;
     }

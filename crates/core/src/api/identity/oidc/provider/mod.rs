@@ -282,9 +282,7 @@ pub(super) async fn write_provider(_: &Core, context: &mut EndpointContext<'_>) 
     if let Some(issuer) = context.request.text("issuer")? {
         provider.issuer = parse_issuer(&issuer)?;
     }
-    if let Some(ids) = context.request.list("allowed_client_ids")? {
-        provider.allowed_client_ids = ids;
-    }
+    provider.allowed_client_ids = context.request.list("allowed_client_ids")?.unwrap_or(provider.allowed_client_ids);
     if let Some(mut scopes) = context.request.list("scopes_supported")? {
         scopes.retain(|name| name != OPENID);
         provider.scopes_supported = scopes;
@@ -341,9 +339,7 @@ pub(super) async fn write_client(core: &Core, context: &mut EndpointContext<'_>)
     }
     for (field, ttl) in [("id_token_ttl", &mut client.id_token_ttl), ("access_token_ttl", &mut client.access_token_ttl)]
     {
-        if let Some(given) = request.duration(field)? {
-            *ttl = given;
-        }
+        *ttl = request.duration(field)?.unwrap_or(*ttl);
     }
     let key = load_key_or_default(core, context, &client.key).await?;
     let key = key.ok_or_else(|| Error::invalid(format!("cannot find key {:?}", client.key)))?;
@@ -361,12 +357,8 @@ pub(super) async fn write_client(core: &Core, context: &mut EndpointContext<'_>)
 pub(super) async fn write_assignment(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     check_not_builtin(context)?;
     let mut assignment = find_assignment(context, context.param()).await?.unwrap_or_default();
-    if let Some(ids) = context.request.list("entity_ids")? {
-        assignment.entity_ids = ids;
-    }
-    if let Some(ids) = context.request.list("group_ids")? {
-        assignment.group_ids = ids;
-    }
+    assignment.entity_ids = context.request.list("entity_ids")?.unwrap_or(assignment.entity_ids);
+    assignment.group_ids = context.request.list("group_ids")?.unwrap_or(assignment.group_ids);
     write_record(context, ASSIGNMENTS, &assignment);
     Ok(Response::empty())
 }
@@ -379,9 +371,7 @@ pub(super) async fn write_scope(_: &Core, context: &mut EndpointContext<'_>) -> 
     if let Some(given) = context.request.text("template")? {
         scope.template = template::parse_template(&given)?;
     }
-    if let Some(description) = context.request.text("description")? {
-        scope.description = description;
-    }
+    scope.description = context.request.text("description")?.unwrap_or(scope.description);
     write_record(context, SCOPES, &scope);
     Ok(Response::empty())
 }
