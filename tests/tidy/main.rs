@@ -1,6 +1,7 @@
 //! House rules that the compiler does not check.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "it reads the sources")]
 
+mod engine_files;
 mod scripts;
 
 use std::collections::BTreeMap;
