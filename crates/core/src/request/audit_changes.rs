@@ -21,11 +21,12 @@ use holdfast_raft::transport::{CallError, MessageKind};
 
 /// A change through the API. It is the message [`MessageKind::AuditChange`], as JSON.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum DeviceChange {
-    /// `others` are the stored devices, which a sealed member cannot read.
-    Enable { device: Definition, others: Vec<Definition> },
-    /// The path of the device.
-    Disable(String),
+pub(crate) struct DeviceChange {
+    pub(crate) device: Definition,
+    /// Whether the device is enabled, and not disabled.
+    pub(crate) enables: bool,
+    /// The other stored devices. A member may be sealed, or may lack the last change.
+    pub(crate) others: Vec<Definition>,
 }
 
 /// Time for the check of another member. It is longer than that of a hanging device with the default `write_timeout`.
@@ -69,7 +70,7 @@ impl Core {
         if !refusals.is_empty() {
             return Err(Error::invalid(refusals.join("; ")));
         }
-        if !silent.is_empty() && matches!(change, DeviceChange::Enable { .. }) {
+        if !silent.is_empty() && change.enables {
             warnings.push(format!(
                 "these nodes are down or too old, and have not tested the device: {}",
                 silent.join(", ")
@@ -82,36 +83,28 @@ impl Core {
     async fn check_change_here(&self, change: &DeviceChange, is_active: bool) -> Result<Option<String>, String> {
         let (local, broker) = (self.auditing.local_devices(), &self.auditing.broker);
         let is_replaced = |path: &str| local.iter().any(|device| device.path == path);
-        match change {
-            DeviceChange::Disable(path) if is_replaced(path) => Ok(None),
-            DeviceChange::Disable(path) => self.check_removal(path).await.map(|()| None),
-            DeviceChange::Enable { device, .. } if is_replaced(&device.path) => Ok(None),
-            DeviceChange::Enable { device, others } => {
-                let confines = self.auditing.device_limits();
-                let options = Options::parse(&device.kind, &device.options, DefinitionSource::Api(&confines))?;
-                let others = parse_all(others.iter().filter(|other| !is_replaced(&other.path)).chain(&local));
-                let warning = self.check_file(&options, others.iter().map(|(_, other)| other), Some(confines)).await?;
-                let tested = match is_active {
-                    true => broker.test_device(device, &options).await.map_err(|refused| refused.to_string()),
-                    false => broker.check_device(device, &options).await,
-                };
-                tested.map(|()| warning).map_err(|reason| format!("audit backend failed test message: {reason}"))
-            }
+        let device = &change.device;
+        if is_replaced(&device.path) {
+            return Ok(None);
         }
-    }
-
-    async fn check_removal(&self, path: &str) -> Result<(), String> {
-        let (removed, left): (Vec<_>, Vec<_>) =
-            self.auditing.broker.running_devices().into_iter().partition(|device| device.definition.path == path);
-        let is_needed = removed.iter().any(|device| device.works && device.options.choice.covers_all_entries());
-        let left = Vec::from_iter(left.into_iter().map(|device| (device.definition, device.options)));
-        match !is_needed || left.is_empty() || self.has_working_device(&left).await {
-            true => Ok(()),
-            false => {
-                Err("the other devices do not accept entries, so all requests would fail: repair or disable them first"
-                    .into())
-            }
+        let others = parse_all(change.others.iter().filter(|other| !is_replaced(&other.path)).chain(&local));
+        if !change.enables {
+            let is_needed = broker.running_devices().iter().any(|running| {
+                running.definition == *device && running.works && running.options.choice.covers_all_entries()
+            });
+            return match !is_needed || others.is_empty() || self.has_working_device(&others).await {
+                true => Ok(None),
+                false => Err(OTHERS_FAIL.into()),
+            };
         }
+        let confines = self.auditing.device_limits();
+        let options = Options::parse(&device.kind, &device.options, DefinitionSource::Api(&confines))?;
+        let warning = self.check_file(&options, others.iter().map(|(_, other)| other), Some(confines)).await?;
+        let tested = match is_active {
+            true => broker.test_device(device, &options).await.map_err(|refused| refused.to_string()),
+            false => broker.check_device(device, &options).await,
+        };
+        tested.map(|()| warning).map_err(|reason| format!("audit backend failed test message: {reason}"))
     }
 
     /// Returns whether a node with these devices could log every request now.
@@ -235,6 +228,9 @@ impl Core {
         }
     }
 }
+
+const OTHERS_FAIL: &str =
+    "the other devices do not accept entries, so all requests would fail: repair or disable them first";
 
 pub(crate) const ONLY_UDP: &str =
     "UDP loses entries unnoticed, so it needs another device without a filter, such as a file or a TCP socket";

@@ -187,7 +187,7 @@ async fn enable_device(core: &Core, context: &mut EndpointContext<'_>) -> Result
     // Without a working device beside it, a collector that is down would stop all requests, also the one that disables it.
     let running = core.auditing.broker.running_devices();
     if !options.skips_test || !running.iter().any(|device| device.works && device.options.is_sufficient()) {
-        let change = DeviceChange::Enable { device: definition.clone(), others: devices.clone() };
+        let change = DeviceChange { device: definition.clone(), enables: true, others: devices.clone() };
         response.warnings.extend(core.check_audit_change(&change).await?);
     }
     devices.push(definition);
@@ -206,21 +206,19 @@ async fn disable_device(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     if core.auditing.local_devices().iter().any(|device| device.path == path) {
         return Err(Error::invalid("cannot disable configuration-managed audit device"));
     }
-    let (removed, devices): (Vec<_>, Vec<_>) =
-        load_devices(context).await?.into_iter().partition(|device| device.path == path);
-    if removed.is_empty() {
-        return Ok(Response::empty());
-    }
+    let mut devices = load_devices(context).await?;
+    let Some(position) = devices.iter().position(|device| device.path == path) else { return Ok(Response::empty()) };
+    let device = devices.remove(position);
     let left = parse_all(devices.iter().chain(&core.auditing.local_devices()));
     let lacks = |is_wanted: fn(&Options) -> bool| !left.is_empty() && !left.iter().any(|(_, other)| is_wanted(other));
     if lacks(is_unfiltered) {
         let text = "no device would log the entries that the other devices filter out: disable them first";
         return Err(Error::invalid(text));
     }
-    if lacks(Options::is_sufficient) && parse_all(&removed).iter().any(|(_, options)| options.is_sufficient()) {
+    if lacks(Options::is_sufficient) && parse_all([&device]).iter().any(|(_, options)| options.is_sufficient()) {
         return Err(Error::invalid(ONLY_UDP));
     }
-    core.check_audit_change(&DeviceChange::Disable(path)).await?;
+    core.check_audit_change(&DeviceChange { device, enables: false, others: devices.clone() }).await?;
     settings::put(context.txn, DEVICES, &StoredDevices(devices));
     Ok(Response::empty())
 }
