@@ -8,6 +8,8 @@ use std::time::Duration;
 use super::Evidence;
 use super::support::rewind::Rewind;
 use crate::base::outcome::Violation;
+use crate::base::trace::Event;
+use crate::check::support::failovers::PROMOTION;
 use crate::check::support::restores::{HOLD, restore_times_ns};
 use crate::history::SKEW;
 use crate::history::kv::KvOutcome;
@@ -28,6 +30,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     outages.sort_by_key(|outage| outage.start_ns);
     let rewind = Rewind::from_events(&evidence.events);
     let may_be_lost = |call: &LeaseCall| rewind.is_some_and(|rewind| rewind.may_lose(call.start_ns, call.end_ns));
+    let rollback_delay_ns = if has_whole_pause(&evidence.events) { to_nanos(HOLD) } else { 0 };
     let found = evidence.leases.iter().filter_map(|loan| {
         let account = evidence.accounts.iter().find(|account| account.name == loan.account);
         let mut loan = loan.clone();
@@ -38,7 +41,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         }
         // The earlier state may have the intent without its lease. The server then rolls the creation back.
         if let Some(rewind) = rewind.filter(|rewind| is_lease_lost && loan.made.start_ns <= rewind.saved_ns.1) {
-            loan.revoked_ns = Some(loan.revoked_ns.unwrap_or(u64::MAX).min(rewind.restored_ns.0));
+            loan.revoked_ns = Some(loan.revoked_ns.unwrap_or(u64::MAX).min(rewind.restored_ns.0 + rollback_delay_ns));
         }
         // A restore holds the leases of its data, but no later ones.
         let mut outages = outages.clone();
@@ -51,6 +54,15 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         check_lease(&loan, account, &outages, if is_lease_lost { 0 } else { evidence.end_ns })
     });
     found.map(|what| Violation::safety("leases", what)).collect()
+}
+
+/// Returns whether a run has a restore, and no promotion or recovery, which would end its pause.
+fn has_whole_pause(events: &[Event]) -> bool {
+    let ends_pause = |event: &Event| {
+        event.text.starts_with(PROMOTION)
+            || event.is_step_of(&["roll-back", "recover-behind", "try-recover", "follow-advice"])
+    };
+    restore_times_ns(events).next().is_some() && !events.iter().any(ends_pause)
 }
 
 /// Returns the long times without an acknowledged write that end when the operator begins a repair. A cluster that is down
@@ -207,16 +219,21 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_rolls_back_only_creations_during_its_snapshot() {
+    fn a_restore_rolls_back_only_creations_during_its_snapshot_and_only_after_its_pause() {
         let count = |(made, gone): (u64, u64)| {
-            let steps = ["step line=1 save-snapshot any", "step line=2 wait for 8s", "step line=3 restore-snapshot a"];
+            let steps = [
+                "step line=1 save-snapshot any",
+                "step line=2 wait for 8s",
+                "step line=3 restore-snapshot a",
+                "restored",
+            ];
             let mut evidence = evidence_from_events(&steps.map(|text| ("world", "world", text)));
-            evidence.events.iter_mut().zip([20, 22, 30]).for_each(|(event, at)| event.ns = at * SECOND);
+            evidence.events.iter_mut().zip([20, 22, 30, 30]).for_each(|(event, at)| event.ns = at * SECOND);
             let accounts = vec![Account { name: "a".into(), created_ns: 0, removed_ns: Some(gone * SECOND) }];
-            let leases = vec![LeaseRecord { made: call(made, 600), ..sample_lease() }];
+            let leases = vec![LeaseRecord { made: call(made, 6000), ..sample_lease() }];
             check(&Evidence { leases, accounts, end_ns: 1000 * SECOND, ..evidence }).len()
         };
-        assert_eq!([(10, 31), (20, 31), (20, 29), (25, 31)].map(count), [1, 0, 1, 1]);
+        assert_eq!([(10, 931), (20, 931), (20, 929), (25, 931)].map(count), [1, 0, 1, 1]);
     }
 
     #[test]
