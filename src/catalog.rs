@@ -1,10 +1,11 @@
 //! Catalog of the engines: finds the engine that serves a mount.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::sync::{Arc, LazyLock};
 
 use holdfast_backend::Backend;
-use holdfast_backend::catalog::Catalog;
+use holdfast_backend::catalog::{Catalog, CatalogRow, Origin};
+use holdfast_base::sync::Mutex;
 use holdfast_engines::aws::AwsEngine;
 #[cfg(not(madsim))]
 use holdfast_engines::database::Database;
@@ -28,57 +29,45 @@ use holdfast_logins::kubernetes::Kubernetes;
 use holdfast_logins::ldap::Ldap;
 use holdfast_logins::userpass::Userpass;
 
-pub use holdfast_backend::catalog::{check_options, is_versioned};
+pub use holdfast_backend::catalog::is_versioned;
 
-/// The built-in backends, and those that [`register_backends`] adds.
-pub static ALL: Catalog =
-    Catalog { engine_kinds: KINDS, auth_kinds: AUTH_KINDS, has: is_mountable, find: find_backend };
+/// The secret engines, and then the auth methods, each sorted by name. A new one needs [`CatalogRow::since`].
+pub static BUILT_IN: LazyLock<Catalog> = LazyLock::new(|| {
+    let rows = [
+        engine("aws", AwsEngine),
+        #[cfg(not(madsim))]
+        engine("database", Database),
+        engine("kv", Kv1).with_version_2(Kv2),
+        engine("ldap", LdapEngine),
+        engine("pki", Pki),
+        engine("rabbitmq", RabbitMq),
+        engine("ssh", Ssh),
+        engine("totp", Totp),
+        engine("transit", Transit),
+        auth_method("approle", AppRole),
+        auth_method("aws", Aws),
+        auth_method("azure", Azure),
+        auth_method("cert", Cert),
+        auth_method("gcp", Gcp),
+        auth_method("github", GitHub),
+        auth_method("jwt", Jwt),
+        auth_method("kubernetes", Kubernetes),
+        auth_method("ldap", Ldap),
+        auth_method("oidc", Jwt),
+        auth_method("userpass", Userpass),
+        CatalogRow::new("cubbyhole", false, Origin::Unlisted, Box::new(Cubbyhole) as Box<dyn Backend>),
+        // Vault still accepts this older name, and its mounts keep it.
+        CatalogRow::new("openldap", false, Origin::Unlisted, Box::new(LdapEngine) as Box<dyn Backend>),
+    ];
+    rows.into_iter().fold(Catalog::default(), Catalog::with)
+});
 
-/// The name of a type of mount and its backend.
-type MountType = (&'static str, &'static dyn Backend);
+fn engine(name: &str, backend: impl Backend) -> CatalogRow {
+    CatalogRow::new(name, false, Origin::BuiltIn, Box::new(backend) as Box<dyn Backend>)
+}
 
-/// The secret engines, sorted by name.
-const ENGINES: &[MountType] = &[
-    ("aws", &AwsEngine),
-    #[cfg(not(madsim))]
-    ("database", &Database),
-    ("kv", &Kv1),
-    ("ldap", &LdapEngine),
-    ("pki", &Pki),
-    ("rabbitmq", &RabbitMq),
-    ("ssh", &Ssh),
-    ("totp", &Totp),
-    ("transit", &Transit),
-];
-
-/// The auth methods, sorted by name.
-const AUTH_METHODS: &[MountType] = &[
-    ("approle", &AppRole),
-    ("aws", &Aws),
-    ("azure", &Azure),
-    ("cert", &Cert),
-    ("gcp", &Gcp),
-    ("github", &GitHub),
-    ("jwt", &Jwt),
-    ("kubernetes", &Kubernetes),
-    ("ldap", &Ldap),
-    ("oidc", &Jwt),
-    ("userpass", &Userpass),
-];
-
-/// Types of secret engines that an operator may mount.
-pub const KINDS: &[&str] = &names::<{ ENGINES.len() }>(ENGINES);
-
-/// Types of auth methods that an operator may mount.
-pub const AUTH_KINDS: &[&str] = &names::<{ AUTH_METHODS.len() }>(AUTH_METHODS);
-
-const fn names<const COUNT: usize>(types: &[MountType]) -> [&'static str; COUNT] {
-    let (mut names, mut index) = ([""; COUNT], 0);
-    while index < COUNT {
-        names[index] = types[index].0;
-        index += 1;
-    }
-    names
+fn auth_method(name: &str, backend: impl Backend) -> CatalogRow {
+    CatalogRow::new(name, true, Origin::BuiltIn, Box::new(backend) as Box<dyn Backend>)
 }
 
 /// A backend from a program that embeds the server, such as the simulator.
@@ -90,35 +79,25 @@ pub struct ExtraBackend {
     pub backend: &'static dyn Backend,
 }
 
-static BROUGHT: OnceLock<&'static [ExtraBackend]> = OnceLock::new();
+static REGISTERED: Mutex<BTreeMap<(&str, bool), &dyn Backend>> = Mutex::new(BTreeMap::new());
 
-/// Adds backends to the catalog. Works once per process.
-pub fn register_backends(backends: &'static [ExtraBackend]) {
-    BROUGHT.get_or_init(|| backends);
+/// Adds backends to the catalog of each server that starts later.
+pub fn register_backends(backends: &[ExtraBackend]) {
+    REGISTERED.lock().extend(backends.iter().map(|extra| ((extra.kind, extra.is_auth), extra.backend)));
 }
 
-/// Returns whether an operator may mount this type.
-pub fn is_mountable(kind: &str, is_auth: bool) -> bool {
-    find_type(kind, is_auth).is_some()
+/// Returns the catalog for a server: the built-in backends, and those of [`register_backends`].
+pub fn all() -> Arc<Catalog> {
+    let registered = REGISTERED.lock().clone().into_iter();
+    let rows = registered.map(|((kind, is_auth), backend)| CatalogRow::new(kind, is_auth, Origin::Custom, backend));
+    Arc::new(rows.fold(BUILT_IN.clone(), Catalog::with))
 }
 
-fn find_type(kind: &str, is_auth: bool) -> Option<MountType> {
-    let built_in = if is_auth { AUTH_METHODS } else { ENGINES };
-    // Vault still accepts this older name, and its mounts keep it.
-    let name_now = if !is_auth && kind == "openldap" { "ldap" } else { kind };
-    built_in.iter().copied().find(|(name, _)| *name == name_now).or_else(|| {
-        let extra = BROUGHT.get()?.iter().find(|extra| extra.kind == kind && extra.is_auth == is_auth)?;
-        Some((extra.kind, extra.backend))
-    })
-}
-
-/// Returns the backend of a mount; `None` if the core serves the mount itself.
+/// Returns the backend of a mount, for a command that runs without a server.
 pub fn find_backend(kind: &str, is_auth: bool, options: &BTreeMap<String, String>) -> Option<&'static dyn Backend> {
-    match (kind, is_auth) {
-        ("kv", false) if is_versioned(options) => Some(&Kv2),
-        ("cubbyhole", false) => Some(&Cubbyhole),
-        _ => find_type(kind, is_auth).map(|(_, backend)| backend),
-    }
+    BUILT_IN
+        .find(kind, is_auth, options)
+        .or_else(|| Some(*REGISTERED.lock().iter().find(|(key, _)| **key == (kind, is_auth))?.1))
 }
 
 #[cfg(test)]
@@ -132,17 +111,22 @@ mod tests {
     use holdfast_backend::endpoint::Endpoint;
     use holdfast_backend::logical::route::{Field, FieldKind};
     use holdfast_backend::logical::{Operation, pattern};
+    use holdfast_backend::objects::{ObjectKind, Objects, StoredRecord};
     use holdfast_backend::testing::write_to_endpoint;
-    use holdfast_core::api;
     use holdfast_node::audit::redact::SECRET_FIELDS;
 
     fn all_backends() -> impl Iterator<Item = &'static dyn Backend> {
-        ENGINES.iter().chain(AUTH_METHODS).map(|(_, backend)| *backend).chain([&Kv2 as &dyn Backend])
+        let of_class = |is_auth| BUILT_IN.names(is_auth).into_iter().map(move |name| backend(name, is_auth));
+        of_class(false).chain(of_class(true)).chain([&Kv2 as &dyn Backend])
+    }
+
+    fn backend(name: &str, is_auth: bool) -> &'static dyn Backend {
+        find_backend(name, is_auth, &BTreeMap::new()).unwrap()
     }
 
     #[test]
     fn types_are_sorted() {
-        assert!(KINDS.is_sorted() && AUTH_KINDS.is_sorted());
+        assert!(BUILT_IN.names(false).is_sorted() && BUILT_IN.names(true).is_sorted());
     }
 
     /// All endpoints that can be written to.
@@ -192,11 +176,44 @@ mod tests {
     /// Otherwise the audit log would have a secret that a client sends as a number.
     #[test]
     fn audit_knows_all_secret_fields() {
-        let of_backends = all_backends().flat_map(|found| found.rows());
-        let rows = of_backends.chain(crate::features::builtin_rows().by_mount().into_iter().flat_map(|(_, rows)| rows));
+        let rows = crate::features::builtin_rows().by_mount().into_iter().flat_map(|(_, rows)| rows);
         let secret: BTreeSet<&str> =
             rows.flat_map(|row| row.fields).filter(|field| field.secret).map(|field| field.name).collect();
         let missing: Vec<_> = secret.iter().filter(|name| !SECRET_FIELDS.contains(name)).collect();
         assert!(secret.contains("password") && missing.is_empty(), "audit::redact::SECRET_FIELDS lacks {missing:?}");
+        let of_backends = "backup bindpass client_tls_key credentials iam_request_headers iam_request_url jwt \
+            oidc_client_secret password_hash plaintext private_key secret_id secret_key tls_certificate \
+            tls_certificate_key token_reviewer_jwt";
+        of_backends.split(' ').for_each(|name| assert!(BUILT_IN.secret_fields().contains(name), "{name}"));
+    }
+
+    #[test]
+    fn a_key_is_lost_unless_the_second_state_has_it() {
+        let versions = |count: usize| {
+            let versions = (0..count).map(|number| (number.to_string(), json!({ "hmac": number })));
+            json!({ "versions": versions.collect::<serde_json::Map<_, _>>(), "latest": count })
+        };
+        let (none, one, two) = (json!({}), json!({ "password": 1 }), json!({ "password": 2 }));
+        let issuer = json!({ "issuers": { "a": {} } });
+        for (kind, key, first, second, is_lost) in [
+            ("transit", "keys/a", &versions(2), &versions(1), true),
+            ("transit", "keys/a", &versions(1), &versions(2), false),
+            ("ssh", "authority", &issuer, &none, true),
+            ("ssh", "authority", &none, &issuer, false),
+            ("database", "root/a", &two, &one, true),
+            ("database", "roles/a", &two, &one, false),
+            ("aws", "rotation/new-key", &two, &one, true),
+            ("auth/ldap", "config", &json!({ "next_bindpass": "a" }), &none, true),
+            ("auth/ldap", "config", &two, &one, false),
+        ] {
+            let description = backend(kind.trim_start_matches("auth/"), kind.starts_with("auth/")).describe();
+            let [before, after] = [first, second].map(|record| {
+                let plain = &holdfast_backend::json::encode(record);
+                Objects::of_mount(&description, &StoredRecord { mount: "", key, plain, role_names: &BTreeMap::new() })
+            });
+            assert_eq!(before.lost_keys(&after, false).count() > 0, is_lost, "{kind} {key}: {first} to {second}");
+        }
+        let [before, after] = ["1", "2"].map(|content| Objects::of(ObjectKind::Settings, "a".into(), content));
+        assert_eq!([false, true].map(|is_custom| before.lost_keys(&after, is_custom).count()), [0, 1]);
     }
 }

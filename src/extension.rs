@@ -11,11 +11,15 @@ pub use holdfast_backend::endpoint::{Endpoint, serve};
 #[doc(inline)]
 pub use holdfast_backend::logical::endpoint::{OperationHandler, delete, list, read, update};
 #[doc(inline)]
+pub use holdfast_backend::logical::marks::Recovery;
+#[doc(inline)]
 pub use holdfast_backend::logical::route::{Field, FieldKind};
 #[doc(inline)]
 pub use holdfast_backend::logical::{Error, Operation, Request, Response};
 #[doc(inline)]
 pub use holdfast_backend::{
-    Alias, Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, Login, MountTxn, NewLease,
-    RecordWrite, RenewalLimits, TokenParams,
+    Accounts, Alias, Backend, BoxResult, Call, Description, Effect, ExternalContext, ExternalIntent, ExternalResult,
+    Leases, Login, Logins, MountTxn, NewLease, Periodic, RecordWrite, Recover, RenewalLimits, TokenParams,
 };
+#[doc(inline)]
+pub use holdfast_base::runtime::UnixTime;

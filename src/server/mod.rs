@@ -176,7 +176,7 @@ impl Node {
         let mut settings = build::core_settings(&config);
         settings.audit.stand_in = audit_override::load_device(&config, &data).await;
         let core = Core::new(
-            &crate::catalog::ALL,
+            crate::catalog::all(),
             crate::features::all(),
             runtime.clone(),
             settings,

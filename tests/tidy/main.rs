@@ -87,6 +87,21 @@ const WITHOUT: &[(&str, &[&str], &str)] = &[
     ("crates/raft/src/state/apply.rs", &["clock.", "entropy", "std::env"], "the values in the command"),
 ];
 
+/// Files that may have the name of a backend in a text, with the reason.
+const BACKEND_NAMES: &[(&str, &str, &str)] = &[
+    ("", "kv", "the core uses this engine"),
+    ("sys/plugins.rs", "database", "a type of plugin"),
+    ("request/second_factor.rs", "totp", "a type of MFA method"),
+    ("request/wrap.rs", "jwt", "a format of wrapping tokens"),
+    ("log_archive/startup.rs", "azure", "the scheme of an object store"),
+    ("seal/kms/transit.rs", "transit", "the default path at the server that holds the seal's key"),
+    (
+        "identity/alias.rs",
+        "approle jwt oidc cert",
+        "stored keys of aliases depend on the accessor, even without a mount",
+    ),
+];
+
 /// The compiler checks the order of the crates. This test checks the order of the modules within each crate.
 #[test]
 fn modules_use_only_what_is_below_them() {
@@ -183,6 +198,32 @@ fn modules_do_not_use_forbidden_names() {
         }
     }
     assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+/// A backend tells the server about itself in its `Description`.
+#[test]
+fn the_server_names_no_backend() {
+    let catalog = fs::read_to_string(root().join("src/catalog.rs")).expect("the catalog");
+    let row = regex::Regex::new(r#"\b(?:engine|auth_method)\("([\w-]+)""#).expect("a pattern");
+    let names: Vec<&str> = row.captures_iter(&catalog).map(|found| found.extract::<1>().1[0]).collect();
+    let mut broken = Vec::new();
+    for (path, text) in sources() {
+        let is_server =
+            ["core", "node", "backup", "migration"].iter().any(|it| path.starts_with(&format!("crates/{it}/")));
+        if !is_server || is_test(&path) {
+            continue;
+        }
+        let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or("");
+        let allowed = BACKEND_NAMES.iter().filter(|(file, ..)| path.ends_with(file));
+        let allowed: Vec<&str> = allowed.flat_map(|(_, names, _)| names.split(' ')).collect();
+        for name in names.iter().filter(|name| !allowed.contains(name)) {
+            for form in [format!("\"{name}\""), format!("\"auth_{name}_\"")] {
+                broken.extend(lines_with(&path, text, &form).map(|line| format!("{line}: {form}")));
+            }
+        }
+    }
+    assert!(names.len() >= 20, "the catalog has only {names:?}");
+    assert!(broken.is_empty(), "ask the backend's Description, or add a reason to BACKEND_NAMES: {broken:#?}");
 }
 
 /// A rule for a path that has moved would check nothing.

@@ -1,10 +1,24 @@
-//! Result of a successful login with an auth method.
+//! The result of a login, and the trait of the auth methods that check renewals or have roles.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use crate::TokenParams;
+use crate::{BoxResult, Call, TokenParams};
+
+/// The questions of the core about logins. Without this trait, each token may be renewed.
+pub trait Logins: Sync {
+    /// Returns whether the token of an earlier login may be renewed, with the limits that apply now. `remembered` is
+    /// [`Login::remembered`]. A method that needs another service for this returns [`RenewalLimits::with_question`].
+    fn renew<'a>(&'a self, call: Call<'a>, remembered: &'a BTreeMap<String, String>) -> BoxResult<'a, RenewalLimits>;
+
+    /// Returns the role that a login request names, if the method has roles. Rate limits can apply to one role.
+    fn role_of_login<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, Option<String>> {
+        Box::pin(std::future::ready(call.request.text("role")))
+    }
+}
 
 /// A caller who has logged in, and the settings of the new token.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -36,4 +50,28 @@ pub struct Alias {
     pub name: String,
     /// Metadata that is stored with the alias. Templated policies can use it.
     pub metadata: BTreeMap<String, String>,
+}
+
+/// Limits of an auth method for the renewal of a token; 0 for no limit.
+#[derive(Clone, Debug, Default)]
+pub struct RenewalLimits {
+    /// TTL after each renewal.
+    pub ttl: Duration,
+    /// Maximum TTL since the login.
+    pub max_ttl: Duration,
+    /// TTL after each renewal of a token that can be renewed forever.
+    pub period: Duration,
+    /// Result that a new login would have now, if the method has checked the caller again. The token is not renewed if
+    /// its policies would change.
+    pub login: Option<Box<Login>>,
+    /// Question to another service that must be answered first. The core calls [`crate::Backend::ask`], and then asks
+    /// for the renewal again with the answer in [`Call::told`].
+    pub question: Option<Value>,
+}
+
+impl RenewalLimits {
+    /// Returns a question that another service must answer before the renewal.
+    pub fn with_question(question: Value) -> RenewalLimits {
+        RenewalLimits { question: Some(question), ..RenewalLimits::default() }
+    }
 }

@@ -1,12 +1,71 @@
-//! Ties the memory of a mount in a child namespace to its sandbox. Pools and clients in that memory were made with the
+//! The memory of a mount. In a child namespace it is tied to a sandbox: its pools and clients were made with the
 //! sandbox's runtime, so a change of the rules replaces both together.
 
-use crate::MountCache;
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
 use crate::logical::{Error, Result};
 use holdfast_base::runtime::answer_memory::AnswerMemory;
 use holdfast_base::runtime::sandbox::Sandbox;
+use holdfast_base::runtime::shares::Share;
+use holdfast_base::sync::Mutex;
+
+/// Memory of a backend for one mount: connection pools, key sets and decoded records by name. It is cleared when the
+/// node is sealed and when mounts change, and it is not replicated. A backend must check that a value is still valid
+/// before it uses the value, and must limit the size of all values. It reports large ones to [`MountCache::reserve`].
+#[derive(Default)]
+pub struct MountCache {
+    values: Mutex<BTreeMap<String, Arc<dyn Any + Send + Sync>>>,
+    /// Only mounts of child namespaces have one.
+    sandbox: OnceLock<Sandbox>,
+    reserved: Mutex<BTreeMap<String, Share>>,
+}
 
 impl MountCache {
+    /// Returns the value with this name, if it has the type `T`.
+    pub fn get<T: Any + Send + Sync>(&self, name: &str) -> Option<Arc<T>> {
+        let kept = self.values.lock().get(name).cloned()?;
+        kept.downcast().ok()
+    }
+
+    /// Stores a value under this name.
+    pub fn put<T: Any + Send + Sync>(&self, name: &str, value: Arc<T>) {
+        self.values.lock().insert(name.to_string(), value);
+    }
+
+    /// Returns the value with this name. If there is no value of the type `T`, it stores the default value first.
+    pub fn get_or_default<T: Any + Send + Sync + Default>(&self, name: &str) -> Arc<T> {
+        self.get_or_make(name, T::default)
+    }
+
+    /// Returns the value with this name. If there is none, it stores the result of `make` first. Concurrent callers get
+    /// the same value.
+    pub fn get_or_make<T: Any + Send + Sync>(&self, name: &str, make: impl FnOnce() -> T) -> Arc<T> {
+        let mut all = self.values.lock();
+        if let Some(Ok(known)) = all.get(name).cloned().map(Arc::downcast) {
+            return known;
+        }
+        let made = Arc::new(make());
+        all.insert(name.to_string(), Arc::clone(&made) as Arc<dyn Any + Send + Sync>);
+        made
+    }
+
+    /// Removes the value with this name.
+    pub fn forget(&self, name: &str) {
+        self.values.lock().remove(name);
+        self.release(name);
+    }
+
+    /// Returns the number of values.
+    pub fn len(&self) -> usize {
+        self.values.lock().len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
     pub fn sandbox(&self) -> Option<&Sandbox> {
         self.sandbox.get()
     }

@@ -106,7 +106,7 @@ impl<B: Backend> TestMount<B> {
     /// Carries out an intent of [`TestMount::due_intents`], and stores the result.
     pub async fn undo(&mut self, intent: &ExternalIntent, runtime: &Runtime) -> Result<()> {
         let (backend, outside) = self.external_context(runtime);
-        let writes = backend.undo(&intent.0, outside).await?;
+        let writes = backend.accounts().undo(&intent.0, outside).await?;
         self.apply(&writes);
         Ok(())
     }
@@ -114,21 +114,20 @@ impl<B: Backend> TestMount<B> {
     /// Carries out the intent of a request, and stores the result.
     pub async fn act(&mut self, intent: &ExternalIntent, runtime: &Runtime) -> Result<ExternalResult> {
         let (backend, outside) = self.external_context(runtime);
-        let result = backend.act(&intent.0, outside).await?;
+        let result = backend.accounts().act(&intent.0, outside).await?;
         self.apply(&result.writes);
         Ok(result)
     }
 
     /// Revokes the secret of a lease in the other service.
     pub async fn revoke(&mut self, secret: &Value, runtime: &Runtime) -> Result<()> {
-        let (backend, outside) = self.external_context(runtime);
-        backend.revoke(secret, outside).await
+        self.revoke_issued_at(secret, UnixTime(0), runtime).await
     }
 
     /// Does the same as [`TestMount::revoke`] for a lease that began at `issued`.
     pub async fn revoke_issued_at(&mut self, secret: &Value, issued: UnixTime, runtime: &Runtime) -> Result<()> {
         let (backend, outside) = self.external_context(runtime);
-        backend.revoke_issued_at(secret, issued, outside).await
+        backend.leases().revoke(secret, issued, outside).await
     }
 
     fn apply(&mut self, writes: &[RecordWrite]) {
@@ -140,16 +139,16 @@ impl<B: Backend> TestMount<B> {
         }
     }
 
-    fn external_context<'a>(&'a mut self, runtime: &'a Runtime) -> (&'a B, ExternalContext<'a>) {
+    fn external_context<'a>(&'a mut self, runtime: &'a Runtime) -> (&'a dyn Backend, ExternalContext<'a>) {
         let TestMount { backend, data, now, environment, cache: kept, .. } = self;
-        (backend, ExternalContext { runtime, data, mount: "mount/", now: *now, kept, environment })
+        (&*backend, ExternalContext { runtime, data, mount: "mount/", now: *now, kept, environment })
     }
 
     /// Ends the lease with this secret.
     pub fn end_lease(&mut self, secret: &Value) -> Result<()> {
         let request = request(Operation::Update, "", Value::Object(Map::new()));
         let call = build_call(&mut self.data, &request, "", self.now, None, &self.cache);
-        self.backend.ended(secret, call).now_or_never().expect("nothing to wait for")
+        <dyn Backend>::leases(&self.backend).ended(secret, call).now_or_never().expect("nothing to wait for")
     }
 
     /// Asks the method for the renewal of a token. `remembered` is from its login.
@@ -160,7 +159,7 @@ impl<B: Backend> TestMount<B> {
         };
         let call = build_call(&mut self.data, &request, "", self.now, None, &self.cache);
         let call = Call { told: self.external_reply.as_ref(), ..call };
-        self.backend.renew_login(call, remembered).now_or_never().expect("nothing to wait for")
+        <dyn Backend>::logins(&self.backend).renew(call, remembered).now_or_never().expect("nothing to wait for")
     }
 
     pub fn read(&mut self, path: &str, data: Value) -> Result<Response> {
@@ -187,14 +186,16 @@ impl<B: Backend> TestMount<B> {
     pub fn tick(&mut self) -> Result<bool> {
         let request = request(Operation::Update, "", Value::Object(Map::new()));
         let call = build_call(&mut self.data, &request, "", self.now, None, &self.cache);
-        self.backend.tick(call).now_or_never().expect("nothing to wait for")
+        let Some(periodic) = self.backend.describe().periodic else { return Ok(false) };
+        periodic.tick(call).now_or_never().expect("nothing to wait for")
     }
 
     /// Returns the changes in other services that are due now.
     pub fn due_intents(&mut self) -> Result<Vec<ExternalIntent>> {
         let request = request(Operation::Update, "", Value::Object(Map::new()));
         let call = build_call(&mut self.data, &request, "", self.now, None, &self.cache);
-        self.backend.due(call).now_or_never().expect("nothing to wait for")
+        let Some(periodic) = self.backend.describe().periodic else { return Ok(Vec::new()) };
+        periodic.due(call).now_or_never().expect("nothing to wait for")
     }
 
     /// Imports the records of a mount of Vault or OpenBao.
@@ -208,7 +209,7 @@ impl<B: Backend> TestMount<B> {
         let (now, entropy) = (self.now, &Entropy::seeded_u64(1));
         let mut import =
             Import { product, mount, source: records, sink: &mut written, report: &mut report, now, entropy };
-        self.backend.importer().expect("the backend has an import").import_records(&mut import)?;
+        self.backend.describe().importer.expect("the backend has an import").import_records(&mut import)?;
         for (key, value) in &written {
             self.data.put(key, value);
         }

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use serde_json::{Map, json};
 
 use crate::save::save_archive;
-use holdfast_backend::catalog::Catalog;
 use holdfast_base::telemetry::Metrics;
 use holdfast_core::{AuditSettings, Core, Settings};
 use holdfast_node::state::{UnsealedKeys, testing};
@@ -31,7 +30,7 @@ pub(crate) async fn empty_core() -> Core {
     };
     let metrics = Metrics::new(runtime.clock.clone());
     Core::new(
-        &Catalog::EMPTY,
+        Default::default(),
         vec![Box::new(crate::Backups::default())],
         runtime,
         settings,

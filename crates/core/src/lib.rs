@@ -114,7 +114,7 @@ impl std::ops::Deref for Core {
 impl Core {
     /// Creates the core on top of a running Raft. It serves mounts with the backends of `catalog`.
     pub fn new(
-        catalog: &'static Catalog,
+        catalog: Arc<Catalog>,
         features: Vec<Box<dyn Feature>>,
         runtime: Runtime,
         settings: Settings,

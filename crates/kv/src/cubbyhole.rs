@@ -1,13 +1,12 @@
 //! The cubbyhole: each token's own objects, which are deleted with the token.
 
-use futures_util::future::BoxFuture;
-
 use crate::kv1;
 use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::logical::route::add_unknown_fields_warning;
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::objects::ObjectKind;
 use holdfast_backend::token::Hash;
-use holdfast_backend::{Backend, Call, MountTxn, fields};
+use holdfast_backend::{Backend, BoxResult, Call, Description, MountTxn, Recover, fields};
 
 pub struct Cubbyhole;
 
@@ -20,24 +19,21 @@ impl Backend for Cubbyhole {
         ENDPOINTS
     }
 
-    fn recover<'a>(
-        &'a self,
-        call: Call<'a>,
-        source: &'a str,
-        snapshot: &'a mut dyn MountTxn,
-    ) -> BoxFuture<'a, Result<()>> {
+    fn describe(&self) -> Description<'_> {
+        Description { recovery: Some(self), named_records: &[("", ObjectKind::Secrets, "")], ..Description::PLAIN }
+    }
+}
+
+impl Recover for Cubbyhole {
+    fn recover<'a>(&'a self, call: Call<'a>, source: &'a str, snapshot: &'a mut dyn MountTxn) -> BoxResult<'a> {
         Box::pin(async move {
             let root = caller_prefix(&call)?;
             kv1::recover(call, &root, source, snapshot).await
         })
     }
 
-    fn has_live_object<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+    fn has_live_object<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         exists(call)
-    }
-
-    fn has_periodic_work(&self) -> bool {
-        false
     }
 }
 
@@ -48,7 +44,7 @@ static ENDPOINTS: &[Endpoint] = &[Endpoint {
     verbs: &kv1::object_operations(exists, serve!(read), serve!(write), serve!(delete), serve!(list)),
 }];
 
-fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
+fn exists(call: Call<'_>) -> BoxResult<'_, bool> {
     Box::pin(async move {
         let key = format!("{}{}", storage_root(&call)?, call.path);
         Ok(call.txn.get(&key).await?.is_some())

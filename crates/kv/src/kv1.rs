@@ -4,16 +4,15 @@ mod import;
 
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use holdfast_backend::endpoint::{Endpoint, ExistsCheck, Serve, serve};
-use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{OperationHandler, delete, list, read, scan, update};
 use holdfast_backend::logical::marks::Recovery;
 use holdfast_backend::logical::route::add_unknown_fields_warning;
 use holdfast_backend::logical::{Error, Response, Result, data_text};
-use holdfast_backend::{Backend, Call, MountTxn, fields};
+use holdfast_backend::objects::ObjectKind;
+use holdfast_backend::{Backend, BoxResult, Call, Description, MountRecovery, MountTxn, Recover, fields};
 
 pub(crate) use import::encode_imported;
 
@@ -28,29 +27,31 @@ impl Backend for Kv1 {
         ENDPOINTS
     }
 
-    fn recover<'a>(
-        &'a self,
-        call: Call<'a>,
-        source: &'a str,
-        snapshot: &'a mut dyn MountTxn,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(recover(call, DATA, source, snapshot))
-    }
-
-    fn has_live_object<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
-        exists(call)
-    }
-
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Kv1)
-    }
-
-    fn has_periodic_work(&self) -> bool {
-        false
+    fn describe(&self) -> Description<'_> {
+        Description {
+            recovery: Some(self),
+            mount_recovery: MountRecovery::Allowed,
+            // During an upgrade, a mount has the records of both versions.
+            named_records: &[("v1/", ObjectKind::Secrets, "/"), ("metadata/", ObjectKind::Secrets, "/")],
+            unnamed_records: &["versions/"],
+            importer: Some(&Kv1),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
     }
 }
 
-fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
+impl Recover for Kv1 {
+    fn recover<'a>(&'a self, call: Call<'a>, source: &'a str, snapshot: &'a mut dyn MountTxn) -> BoxResult<'a> {
+        Box::pin(recover(call, DATA, source, snapshot))
+    }
+
+    fn has_live_object<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
+        exists(call)
+    }
+}
+
+fn exists(call: Call<'_>) -> BoxResult<'_, bool> {
     Box::pin(async move { Ok(call.txn.get(&format!("{DATA}{}", call.path)).await?.is_some()) })
 }
 

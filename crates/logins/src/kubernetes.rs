@@ -5,7 +5,6 @@ mod import;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use futures_util::future::BoxFuture;
 use http::header::AUTHORIZATION;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -13,13 +12,13 @@ use serde_json::{Map, Value, json};
 use crate::cloud_api::{attach_question, current_reply};
 use crate::{http_client, roles};
 use holdfast_backend::endpoint::{Endpoint, serve};
-use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::token_params::{self, OLDER};
 use holdfast_backend::{
-    Alias, Backend, Call, Effect, ExternalContext, Login, RenewalLimits, TokenParams, json as record, jws,
+    Alias, Backend, BoxResult, Call, Description, Effect, ExternalContext, Login, Logins, RenewalLimits, TokenParams,
+    json as record, jws,
 };
 use holdfast_base::limits;
 use holdfast_outbound::Http;
@@ -209,24 +208,25 @@ impl Backend for Kubernetes {
         ENDPOINTS
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Kubernetes)
+    fn describe(&self) -> Description<'_> {
+        Description {
+            logins: Some(self),
+            has_roles: true,
+            uses_host: true,
+            importer: Some(&Kubernetes),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(async move { Ok(attach_question(review_token(question, outside).await?, question)) })
     }
+}
 
-    fn renew_login<'a>(
-        &'a self,
-        call: Call<'a>,
-        remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<RenewalLimits>> {
+impl Logins for Kubernetes {
+    fn renew<'a>(&'a self, call: Call<'a>, remembered: &'a BTreeMap<String, String>) -> BoxResult<'a, RenewalLimits> {
         Box::pin(roles::renew_login::<Role>(call, remembered, "role"))
-    }
-
-    fn has_periodic_work(&self) -> bool {
-        false
     }
 }
 

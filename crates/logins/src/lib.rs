@@ -16,7 +16,6 @@ pub mod ldap;
 mod metadata_names;
 mod private_keys;
 mod roles;
-mod root_rotation;
 pub mod userpass;
 
 /// Records of real servers, for the tests of imports.

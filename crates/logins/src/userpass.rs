@@ -2,22 +2,25 @@
 
 mod import;
 
+use std::collections::BTreeMap;
+
 use std::sync::LazyLock;
 
 use argon2::{Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVerifier, Version};
-use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
 use crate::roles::{self, Role};
 use holdfast_backend::endpoint::{Endpoint, serve};
-use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_backend::objects::ObjectKind;
 use holdfast_backend::token_params::{FIELDS, OLDER, OLDER_FIELDS, TokenParams};
-use holdfast_backend::{Alias, Backend, Call, Effect, Login, MountTxn, RenewalLimits, fields};
+use holdfast_backend::{
+    Alias, Backend, BoxResult, Call, Description, Effect, Login, Logins, MountTxn, RenewalLimits, fields,
+};
 use holdfast_base::limits;
 use holdfast_base::runtime::{Entropy, Offload, Pool};
 
@@ -95,15 +98,21 @@ impl Backend for Userpass {
         ENDPOINTS
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Userpass)
+    fn describe(&self) -> Description<'_> {
+        Description {
+            logins: Some(self),
+            locks_out_users: true,
+            named_records: &[("users/", ObjectKind::Users, "users/")],
+            unnamed_records: &["deleted-users/", "password-times/"],
+            importer: Some(&Userpass),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
     }
+}
 
-    fn renew_login<'a>(
-        &'a self,
-        call: Call<'a>,
-        remembered: &'a std::collections::BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<RenewalLimits>> {
+impl Logins for Userpass {
+    fn renew<'a>(&'a self, call: Call<'a>, remembered: &'a BTreeMap<String, String>) -> BoxResult<'a, RenewalLimits> {
         Box::pin(async move {
             let name = remembered.get("username").map(String::as_str).unwrap_or_default();
             let user: Option<User> = roles::get(call.txn, name).await?;
@@ -111,10 +120,6 @@ impl Backend for Userpass {
             let user = user.ok_or_else(|| Error::invalid("the user of this token does not exist any more"))?;
             Ok(roles::renewal_with_same_policies(user.token))
         })
-    }
-
-    fn has_periodic_work(&self) -> bool {
-        false
     }
 }
 

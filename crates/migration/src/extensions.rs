@@ -41,7 +41,7 @@ impl ExtensionRows {
     pub fn add_mount(&mut self, catalog: &Catalog, path: &str, kind: &str, options: &BTreeMap<String, String>) {
         self.extensions.extend(find_extensions(
             &self.builtin,
-            (catalog.find)(kind, path.starts_with("auth/"), options),
+            catalog.find(kind, path.starts_with("auth/"), options),
             path,
         ));
     }
@@ -67,7 +67,7 @@ impl Conversion<'_> {
         }
         let mut extensions = ExtensionRows::new(options.builtin_rows.clone());
         for mount in mounts.records() {
-            extensions.add_mount(options.catalog, &mount.path, &mount.kind, &mount.options);
+            extensions.add_mount(&options.catalog, &mount.path, &mount.kind, &mount.options);
         }
         self.for_each("sys/policy/", ACL_PATH, |this, name, stored| {
             let name = name::normalize(name);
@@ -81,9 +81,9 @@ impl Conversion<'_> {
     }
 }
 
-fn find_extensions(builtin: &BuiltinRows, backend: Option<&'static dyn Backend>, mount: &str) -> Vec<Extension> {
+fn find_extensions(builtin: &BuiltinRows, backend: Option<&dyn Backend>, mount: &str) -> Vec<Extension> {
     let (aliases, rows) = match backend {
-        Some(backend) => (MountAliases::new(mount, backend.path_aliases()), backend.rows()),
+        Some(backend) => (MountAliases::new(mount, backend.describe().path_aliases), backend.rows()),
         None => {
             let builtin = builtin.by_mount().into_iter().find(|(path, _)| *path == mount);
             (MountAliases::builtin(mount), builtin.map(|(_, rows)| rows).unwrap_or_default())

@@ -33,6 +33,7 @@ mod tests;
 mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -61,7 +62,7 @@ const NEWEST_VAULT: (u64, u64) = (2, 0);
 const NEWEST_OPENBAO: (u64, u64) = (2, 7);
 
 pub struct ConvertOptions {
-    pub catalog: &'static Catalog,
+    pub catalog: Arc<Catalog>,
     pub builtin_rows: BuiltinRows,
     /// `max_lease_ttl` of the old server's configuration.
     pub max_lease_ttl: Duration,
@@ -167,8 +168,8 @@ impl<'a> Conversion<'a> {
         for namespace in &tree.all {
             tables.push(self.in_namespace(namespace, |this| {
                 this.import_policies()?;
-                let mounts = this.import_mounts(options.catalog)?;
-                this.register_namespace(&mounts);
+                let mounts = this.import_mounts(&options.catalog)?;
+                this.register_namespace(&options.catalog, &mounts);
                 this.report_extensions(options, &mounts)?;
                 this.import_identity(&mounts)?;
                 Ok(mounts)

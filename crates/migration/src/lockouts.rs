@@ -6,6 +6,7 @@ use holdfast_backend::import::{ImportError, ImportResult, decompress};
 use holdfast_base::runtime::UnixTime;
 use holdfast_config::lockout::Lockouts;
 use holdfast_core::request::lockout::StoredLockouts;
+use holdfast_node::identity::alias::normalize_alias_name;
 
 impl Conversion<'_> {
     /// `configured` has the stanzas of the old configuration.
@@ -22,8 +23,7 @@ impl Conversion<'_> {
             let Some(mount) = mounts.records().find(|mount| mount.accessor == accessor) else { return Ok(()) };
             let seconds: i64 = serde_json::from_slice(&decompress(stored)?)
                 .map_err(|_| ImportError::unusable("the lockout has no time: the user can log in again"))?;
-            // The case counts only in a role id.
-            let name = if mount.kind == "approle" { name.to_string() } else { name.to_lowercase() };
+            let name = normalize_alias_name(accessor, name);
             match lockouts.add_in(child, mount, configured, &name, UnixTime(seconds.saturating_mul(1_000_000_000))) {
                 true => Ok(()),
                 false => Err(ImportError::unusable("too many users are locked out: this one can log in again")),

@@ -129,13 +129,14 @@ impl Conversion<'_> {
         let importer = if record.is_built_in() {
             None
         } else {
-            let backend = (catalog.find)(kind, is_auth, &record.options).filter(|_| (catalog.has)(kind, is_auth));
+            let backend = catalog.find(kind, is_auth, &record.options);
             let what = if is_auth { "auth method" } else { "secret engine" };
             let backend =
                 backend.ok_or_else(|| ImportError::unusable(format!("this server has no {what} {kind:?}")))?;
             Some(
                 backend
-                    .importer()
+                    .describe()
+                    .importer
                     .ok_or_else(|| ImportError::unusable(format!("the {what} {kind:?} has no import")))?,
             )
         };

@@ -5,16 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::mounts::{MountTable, PrefixedRecords, parse_uuid};
 use super::{Conversion, detect_product, required};
+use holdfast_backend::catalog::Catalog;
 use holdfast_backend::import::{
     FindingKind, ForeignRecords, ImportError, ImportResult, Object, Product, Report, salted_hmac, salted_sha1,
 };
 use holdfast_backend::logical::namespace::{ROOT, check_name, parse_path};
 use holdfast_base::runtime::Entropy;
 use holdfast_node::namespace::NamespaceRecord;
-
-/// Types of mounts that may use the server's identity, its files or its local addresses.
-const HOST_USERS: [&str; 11] =
-    ["aws", "azure", "database", "gcp", "github", "jwt", "kubernetes", "ldap", "oidc", "openldap", "rabbitmq"];
 
 /// The root or a child.
 pub(super) struct OldNamespace<'a> {
@@ -199,14 +196,16 @@ impl<'a> Conversion<'a> {
     }
 
     /// Adds a child to the registry. Its old unlock key stays valid.
-    pub(super) fn register_namespace(&mut self, mounts: &MountTable) {
+    pub(super) fn register_namespace(&mut self, catalog: &Catalog, mounts: &MountTable) {
         let OldNamespace { record, unlock_key, .. } = self.namespace;
         if record.id().is_root() {
             return;
         }
         let lock = (!unlock_key.is_empty()).then(|| self.output.salt.hash(unlock_key));
         NamespaceRecord { lock, ..record.clone() }.create(&mut self.output);
-        if mounts.records().any(|mount| HOST_USERS.contains(&mount.kind.as_str())) {
+        let mut backends =
+            mounts.records().filter_map(|it| catalog.find(&it.kind, it.path.starts_with("auth/"), &it.options));
+        if backends.any(|backend| backend.describe().uses_host) {
             let reason = format!(
                 "its mounts can use the server's cloud identity, files, proxy and local addresses only if \
                  sys/config/host-access/{} allows it",

@@ -33,7 +33,7 @@ fn convert_with_output(more: &[(&str, Vec<u8>)]) -> ImportResult<(Report, output
     conversion.check_version()?;
     let options = ConvertOptions {
         builtin_rows: BuiltinRows::new(&[]),
-        catalog: &Catalog::EMPTY,
+        catalog: Default::default(),
         max_lease_ttl: Duration::ZERO,
         user_lockout: Lockouts::new(),
         dry_run: false,

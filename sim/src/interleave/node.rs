@@ -79,8 +79,15 @@ pub async fn start(spec: ProcessSpec, runtime: Runtime) -> Result<Core, String> 
         sanitized: Default::default(),
     };
     let metrics = Metrics::new(runtime.clock.clone());
-    let core =
-        Core::new(&holdfast::catalog::ALL, holdfast::features::all(), runtime, settings, raft, Barrier::new(), metrics);
+    let core = Core::new(
+        holdfast::catalog::all(),
+        holdfast::features::all(),
+        runtime,
+        settings,
+        raft,
+        Barrier::new(),
+        metrics,
+    );
     core.node.load_cluster_state().await.map_err(|error| error.to_string())?;
     core.node.serve_cluster_port();
     tokio::spawn(core.node.clone().follow_role());

@@ -90,8 +90,8 @@ fn all_rows() -> Vec<(String, Vec<EndpointInfo>)> {
         catalog::find_backend(kind, is_auth, &options).expect("a built-in type").rows()
     };
     let mut all = Vec::from(holdfast::features::builtin_rows().by_mount().map(|(path, rows)| (path.to_string(), rows)));
-    all.extend(catalog::KINDS.iter().map(|kind| (format!("{kind}/"), rows(kind, false, "1"))));
-    all.extend(catalog::AUTH_KINDS.iter().map(|kind| (format!("auth/{kind}/"), rows(kind, true, "1"))));
+    all.extend(catalog::BUILT_IN.names(false).into_iter().map(|kind| (format!("{kind}/"), rows(kind, false, "1"))));
+    all.extend(catalog::BUILT_IN.names(true).into_iter().map(|kind| (format!("auth/{kind}/"), rows(kind, true, "1"))));
     all.push(("kv-v2/".to_string(), rows("kv", false, "2")));
     all.push(("cubbyhole/".to_string(), rows("cubbyhole", false, "1")));
     all
@@ -122,18 +122,13 @@ fn uncalled_routes(requests: &BTreeSet<(String, String)>) -> BTreeSet<String> {
     uncalled
 }
 
-/// Returns the backends with periodic work, as `CRATE/MODULE`.
+/// Returns the paths of the types of mounts that have periodic work.
 fn backends_with_periodic_work() -> BTreeSet<String> {
     let mut found = BTreeSet::new();
-    for package in ["engines", "kv", "logins"] {
-        for entry in std::fs::read_dir(format!("{}/../crates/{package}/src", env!("CARGO_MANIFEST_DIR"))).unwrap() {
-            let path = entry.unwrap().path();
-            let file = if path.is_dir() { path.join("mod.rs") } else { path.clone() };
-            let source = std::fs::read_to_string(file).unwrap_or_default();
-            let has_work = ["fn tick<", "fn due<", "backend_methods!("].into_iter().any(|text| source.contains(text));
-            if has_work && source.contains("impl Backend for") {
-                found.insert(format!("{package}/{}", path.file_stem().unwrap().to_string_lossy()));
-            }
+    for (is_auth, prefix) in [(false, ""), (true, "auth/")] {
+        for kind in catalog::BUILT_IN.names(is_auth) {
+            let backend = catalog::find_backend(kind, is_auth, &BTreeMap::new()).expect("a built-in type");
+            found.extend(backend.describe().periodic.map(|_| format!("{prefix}{kind}/")));
         }
     }
     found
@@ -197,9 +192,7 @@ fn each_periodic_job_has_a_script_that_jumps() {
     let types: BTreeSet<String> =
         scripts.iter().filter(|script| jumps(script)).flat_map(mounts_of).map(|(_, kind)| kind).collect();
     let mut missing = backends_with_periodic_work();
-    missing.retain(|backend| {
-        !types.contains(&format!("{}/", backend.replace("logins/", "auth/").replace("engines/", "")))
-    });
+    missing.retain(|backend| !types.contains(backend));
     assert!(missing.is_empty(), "no script with these backends has a line JUMP: {missing:?}");
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::providers;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use holdfast::catalog::ExtraBackend;
 use holdfast_backend::endpoint::{Endpoint, Serve};
 use holdfast_backend::logical::endpoint::{read, update};
@@ -14,7 +13,8 @@ use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token_params::TokenParams;
 use holdfast_backend::{
-    Alias, Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, Login, NewLease, RecordWrite,
+    Alias, Backend, BoxResult, Call, Description, Effect, ExternalContext, ExternalIntent, ExternalResult, Leases,
+    Login, NewLease, RecordWrite,
 };
 use holdfast_base::runtime::{Runtime, UnixTime};
 use holdfast_outbound::{Http, HttpOptions, Request};
@@ -118,7 +118,7 @@ static ENGINE_ENDPOINTS: &[Endpoint] = &[Endpoint {
     verbs: &[read("Creates an account with a lease.", Serve { run: make_account, exists: None })],
 }];
 
-fn make_account(call: Call<'_>) -> BoxFuture<'_, Result<Effect>> {
+fn make_account(call: Call<'_>) -> BoxResult<'_, Effect> {
     let names = json!({ "name": format!("s-{}", call.entropy.base62(12)), "password": call.entropy.base62(12) });
     Box::pin(std::future::ready(Ok(Effect::Act(ExternalIntent(names)))))
 }
@@ -132,26 +132,36 @@ impl Backend for AccountEngine {
         ENGINE_ENDPOINTS
     }
 
-    fn act<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
-        Box::pin(async move {
-            call_service(outside.runtime, "make", intent).await?;
-            let data = json!({ "username": intent["name"], "password": intent["password"] }).as_object().cloned();
-            let secret = json!({ "name": intent["name"] });
-            let lease = NewLease { secret, ttl: Duration::ZERO, max_ttl: Duration::ZERO, renewable: true };
-            Ok(ExternalResult { data, lease: Some(lease), ..ExternalResult::default() })
-        })
+    fn describe(&self) -> Description<'_> {
+        Description { accounts: Some(self), leases: Some(self), ..Description::PLAIN }
+    }
+}
+
+impl holdfast_backend::Accounts for AccountEngine {
+    type Intent = Value;
+
+    async fn act(&self, intent: Value, outside: ExternalContext<'_>) -> Result<ExternalResult> {
+        call_service(outside.runtime, "make", &intent).await?;
+        let data = json!({ "username": intent["name"], "password": intent["password"] }).as_object().cloned();
+        let secret = json!({ "name": intent["name"] });
+        let lease = NewLease { secret, ttl: Duration::ZERO, max_ttl: Duration::ZERO, renewable: true };
+        Ok(ExternalResult { data, lease: Some(lease), ..ExternalResult::default() })
     }
 
-    fn undo<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
-        Box::pin(async move { call_service(outside.runtime, "remove", intent).await.map(|_| Vec::new()) })
+    async fn undo(&self, intent: Value, outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
+        call_service(outside.runtime, "remove", &intent).await.map(|_| Vec::new())
+    }
+}
+
+impl Leases for AccountEngine {
+    type Secret = Value;
+
+    async fn renew(&self, secret: Value, _: UnixTime, outside: ExternalContext<'_>) -> Result<()> {
+        call_service(outside.runtime, "renew", &secret).await.map(drop)
     }
 
-    fn renew<'a>(&'a self, secret: &'a Value, _: UnixTime, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { call_service(outside.runtime, "renew", secret).await.map(drop) })
-    }
-
-    fn revoke<'a>(&'a self, secret: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { call_service(outside.runtime, "remove", secret).await.map(drop) })
+    async fn revoke(&self, secret: Value, _: UnixTime, outside: ExternalContext<'_>) -> Result<()> {
+        call_service(outside.runtime, "remove", &secret).await.map(drop)
     }
 }
 
@@ -171,7 +181,7 @@ static METHOD_ENDPOINTS: &[Endpoint] = &[Endpoint {
 /// Policy of the tokens that logins get.
 pub const POLICY: &str = "borrower";
 
-fn log_in(call: Call<'_>) -> BoxFuture<'_, Result<Effect>> {
+fn log_in(call: Call<'_>) -> BoxResult<'_, Effect> {
     let text = |name: &str| call.request.text(name).map(Option::unwrap_or_default);
     let effect = match (text("name"), text("password"), call.told) {
         (Ok(name), Ok(password), None) => Ok(Effect::Ask(json!({ "name": name, "password": password }))),
@@ -196,7 +206,7 @@ impl Backend for AccountAuthMethod {
         METHOD_ENDPOINTS
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(async move { Ok(Value::Bool(call_service(outside.runtime, "login", question).await? < 300)) })
     }
 }

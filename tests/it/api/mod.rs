@@ -4,6 +4,7 @@ mod admission;
 mod allocations;
 mod audit_devices;
 mod bad_input;
+mod custom_backends;
 #[cfg(feature = "mutants")]
 mod interruptions;
 mod metrics;

@@ -403,7 +403,7 @@ async fn the_server_describes_itself() {
     assert_eq!(said(&node, Read, "sys/audit", json!({})).await, "{}");
     assert_eq!(said(&node, Read, "sys/config/cors", json!({})).await, "{\"enabled\":false}");
     let catalog = data(&node, Read, "sys/plugins/catalog", json!({})).await;
-    assert_eq!(catalog["secret"], json!(holdfast::catalog::KINDS));
+    assert_eq!(catalog["secret"], json!(holdfast::catalog::BUILT_IN.names(false)));
     let modes = data(&node, Read, "sys/replication/status", json!({})).await;
     assert_eq!(modes["dr"]["mode"], "disabled");
     let versions = history(Arc::clone(&node)).await;

@@ -33,9 +33,9 @@ const OWN_TYPES: [&str; 2] = ["auth/token", "cubbyhole"];
 
 #[test]
 fn each_type_of_the_catalog_has_a_page() {
-    let engines = catalog::KINDS.iter().chain(&OWN_TYPES).map(|kind| kind.to_string());
+    let engines = catalog::BUILT_IN.names(false).into_iter().chain(OWN_TYPES).map(|kind| kind.to_string());
     let types: BTreeSet<String> =
-        engines.chain(catalog::AUTH_KINDS.iter().map(|kind| format!("auth/{kind}"))).collect();
+        engines.chain(catalog::BUILT_IN.names(true).into_iter().map(|kind| format!("auth/{kind}"))).collect();
     let described: BTreeSet<String> = read_entries().into_iter().map(|entry| entry.kind).collect();
     assert_eq!(described, types, "a page of docs/users/ needs a line `<!-- backend: ... -->` for each type");
 }

@@ -1,13 +1,14 @@
 //! The import of a mount from a snapshot of Vault or OpenBao (`holdfast migrate from-snapshot`).
 //!
-//! Each engine and auth method converts its own records: it implements [`Importer`], and returns it from
-//! [`Backend::importer`](crate::Backend::importer). The core imports everything else, also cubbyholes and aliases. An
+//! Each engine and auth method converts its own records: it implements [`Importer`], and names it in its
+//! [`Description`](crate::Description). The core imports everything else, also cubbyholes and aliases. An
 //! import runs without a server and without a network, so its functions are synchronous. It must not collect the
 //! records of its mount in memory: [`Import::for_each`] reads them page by page.
 
 mod compression;
 mod draft;
 mod fields;
+pub mod kinds;
 mod object;
 mod report;
 #[cfg(any(test, feature = "testing"))]

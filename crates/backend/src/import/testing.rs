@@ -98,7 +98,7 @@ impl Example {
     pub fn import_lease<B: Backend>(&self, backend: B, mount: &mut TestMount<B>, data: &Value) -> ImportResult<Value> {
         let (internal_data, expires) = (&to_object(data), self.now.plus(std::time::Duration::from_secs(3600)));
         let lease = ForeignLease { id: "", path: "", internal_data, data: &Object::default(), expires };
-        let (secret, written) = self.run(|import| backend.importer().unwrap().import_lease(import, &lease));
+        let (secret, written) = self.run(|import| backend.describe().importer.unwrap().import_lease(import, &lease));
         written.iter().for_each(|(key, value)| mount.store(key, value));
         secret
     }
@@ -107,7 +107,7 @@ impl Example {
     pub fn import_login(&self, backend: &dyn Backend, internal: &Value, metadata: &Value) -> BTreeMap<String, String> {
         let (internal_data, metadata) = (&to_object(internal), &serde_json::from_value(metadata.clone()).unwrap());
         let login = ForeignLogin { path: "login", internal_data, metadata, alias: "" };
-        self.run(|import| backend.importer().unwrap().import_login(import, &login)).0.unwrap()
+        self.run(|import| backend.describe().importer.unwrap().import_login(import, &login)).0.unwrap()
     }
 
     fn run<T>(&self, function: impl FnOnce(&mut Import<'_>) -> T) -> (T, BTreeMap<String, Vec<u8>>) {

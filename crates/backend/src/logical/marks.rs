@@ -40,7 +40,7 @@ pub enum Subject {
 /// The kind of object that an update recovers from a loaded snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovery {
-    /// An object of a backend, which [`Backend::recover`](crate::Backend::recover) writes.
+    /// An object of a backend, which its [`Recover`](crate::Recover) writes.
     Object,
     Policy,
     /// A whole mount, which also needs sudo.

@@ -10,6 +10,7 @@
 //!
 //! So the server deletes only keys that were its configured key, and that a committed rotation has replaced.
 
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,9 +18,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::cloud_key::{ListedKey, find_lost_keys};
-use crate::intent::{build_deletion, build_record_write, decode};
+use crate::intent::{build_deletion, build_record_write};
 use crate::logical::{Error, Response, Result};
-use crate::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record};
+use crate::{
+    Accounts, BoxResult, Call, Description, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn,
+    Periodic, RecordWrite, json as record,
+};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
 
@@ -92,7 +96,7 @@ struct NewKey {
 
 /// Replaced keys that still exist in the cloud. Releases up to 0.3.0 also noted unknown keys here.
 #[derive(Clone, Serialize, Deserialize)]
-struct UnusedKeys {
+pub struct UnusedKeys {
     ids: Vec<String>,
     /// The configured key, which signs the deletion.
     successor: String,
@@ -101,7 +105,7 @@ struct UnusedKeys {
 
 /// An attempt to create a key.
 #[derive(Serialize, Deserialize)]
-struct Attempt {
+pub struct Attempt {
     id: String,
     /// The configured key before the attempt.
     access_key: String,
@@ -112,14 +116,47 @@ struct Attempt {
 }
 
 #[derive(Serialize, Deserialize)]
-enum Intent {
+pub enum Intent {
     Create(Attempt),
     Delete(UnusedKeys),
 }
 
-/// Returns whether an intent belongs to this module.
-pub fn is_intent(intent: &Value) -> bool {
-    Intent::deserialize(intent).is_ok()
+/// Returns the description of a backend whose only intents and periodic work are those of this module.
+pub fn describe<C: RootKey>() -> Description<'static> {
+    Description {
+        accounts: Some(&KeyRotation::<C>(PhantomData)),
+        periodic: Some(&KeyRotation::<C>(PhantomData)),
+        tick_every: Duration::from_secs(5),
+        rotates_by_schedule: true,
+        // Each rotation deletes a key that a lagging secondary may still have as its newest one.
+        waits_for_secondaries: true,
+        uses_host: true,
+        ..Description::PLAIN
+    }
+}
+
+struct KeyRotation<C>(PhantomData<C>);
+
+impl<C: RootKey> Accounts for KeyRotation<C> {
+    type Intent = Intent;
+
+    async fn act(&self, intent: Intent, outside: ExternalContext<'_>) -> Result<ExternalResult> {
+        create_key::<C>(intent, outside).await
+    }
+
+    async fn undo(&self, intent: Intent, outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
+        delete_unused_key::<C>(intent, outside).await
+    }
+}
+
+impl<C: RootKey> Periodic for KeyRotation<C> {
+    fn due<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, Vec<ExternalIntent>> {
+        Box::pin(begin_due_deletion(call))
+    }
+
+    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
+        Box::pin(is_idle(call))
+    }
 }
 
 /// Replaces the key of the stored settings by that of the last rotation.
@@ -191,8 +228,8 @@ pub async fn list_key_ids<C: RootKey>(mut outside: ExternalContext<'_>) -> Resul
 }
 
 /// Carries out the intent of [`begin`].
-pub async fn create_key<C: RootKey>(intent: &Value, mut outside: ExternalContext<'_>) -> Result<ExternalResult> {
-    let Intent::Create(attempt) = decode(intent)? else {
+pub async fn create_key<C: RootKey>(intent: Intent, mut outside: ExternalContext<'_>) -> Result<ExternalResult> {
+    let Intent::Create(attempt) = intent else {
         return Err(Error::Internal("only the periodic work deletes a key".into()));
     };
     // A failure to load the settings must end the attempt too.
@@ -240,11 +277,11 @@ pub async fn is_idle(call: Call<'_>) -> Result<bool> {
 
 /// Deletes the replaced key, or reports the new key of an interrupted rotation.
 pub async fn delete_unused_key<C: RootKey>(
-    intent: &Value,
+    intent: Intent,
     mut outside: ExternalContext<'_>,
 ) -> Result<Vec<RecordWrite>> {
     let config = &C::load(outside.data).await?;
-    match decode(intent)? {
+    match intent {
         Intent::Create(attempt) => roll_back(&attempt, config, &mut outside).await,
         Intent::Delete(unused) => {
             if record::get::<UnusedKeys>(outside.data, UNUSED_KEYS).await?.is_none_or(|now| now.ids != unused.ids) {

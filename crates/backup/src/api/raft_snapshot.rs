@@ -3,12 +3,12 @@
 use serde_json::json;
 
 use crate::receive::{ReceivedSnapshot, check_version, receive_archive, unrelated_error};
-use crate::restore::objects::ObjectKind;
 use crate::restore::{RestoreOptions, RestoreResult, replace};
 use crate::save::save_archive;
 use crate::undo;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::objects::ObjectKind;
 use holdfast_base::runtime::UnixTime;
 use holdfast_core::Core;
 use holdfast_core::api::endpoint::{Endpoint, EndpointContext, read, serve, update};

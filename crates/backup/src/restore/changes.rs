@@ -106,7 +106,7 @@ pub(crate) async fn find_changes(
     let opened = core.raft.disk().open(&file.path(core.raft.data_dir()), FileOptions::READ).await?;
     let mut then = ArchiveReader { file: opened, len: file.len, offset: 0, pairs: PairReader::default() };
     let stays = schema::kinds_kept_on_restore(foreign);
-    let mut comparison = Comparison::new(unsealed.clone(), core.raft.state().clone(), core.mounts.catalog);
+    let mut comparison = Comparison::new(unsealed.clone(), core.raft.state().clone(), core.mounts.catalog.clone());
     let mut changes: BTreeMap<(NamespaceId, Vec<u8>), ChangeCounts> = BTreeMap::new();
     let (mut present, mut archived) = (now.next().await?, then.next().await?);
     loop {

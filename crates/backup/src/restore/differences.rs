@@ -1,13 +1,16 @@
 //! Collects the [objects](super::objects) in which two states differ, for the report of a restore.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::objects::{Object, ObjectKind, Objects, canonical_kind};
-use holdfast_backend::catalog::Catalog;
+use super::objects::{IDENTITY, core_objects};
+use holdfast_backend::Description;
+use holdfast_backend::catalog::{Catalog, Origin};
 use holdfast_backend::logical::Result;
+use holdfast_backend::objects::{Object, ObjectKind, Objects, StoredRecord};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::{NamespaceId, has_kind, is_registry_key, split_namespace};
 use holdfast_base::records::schema::{self, Kind};
@@ -23,9 +26,6 @@ const NAMES_MAX: usize = 1000;
 /// Maximum number of names of lost keys.
 const LOST_KEYS_MAX: usize = 100;
 
-/// The objects whose secrets the server may have generated, so that nobody else has them.
-const KEY_KINDS: [ObjectKind; 3] = [ObjectKind::KeyVersions, ObjectKind::Issuers, ObjectKind::RotatedPasswords];
-
 /// Maximum number of names in a warning.
 const WARNING_NAMES_MAX: usize = 5;
 
@@ -36,9 +36,9 @@ const CHANGES: [&str; 3] = ["added", "changed", "removed"];
 pub(crate) struct Comparison {
     unsealed: UnsealedKeys,
     first: State,
-    catalog: &'static Catalog,
+    catalog: Arc<Catalog>,
     pub(super) mounts: BTreeMap<MountId, Mount>,
-    /// See [`Objects::of_mount`].
+    /// See [`StoredRecord::role_names`].
     roles: BTreeMap<String, String>,
     pub(crate) differences: Differences,
 }
@@ -60,7 +60,7 @@ struct NameList {
 }
 
 impl Comparison {
-    pub(crate) fn new(unsealed: UnsealedKeys, first: State, catalog: &'static Catalog) -> Comparison {
+    pub(crate) fn new(unsealed: UnsealedKeys, first: State, catalog: Arc<Catalog>) -> Comparison {
         let (mounts, roles, differences) = Default::default();
         Comparison { unsealed, first, catalog, mounts, roles, differences }
     }
@@ -82,8 +82,12 @@ impl Comparison {
         }
         let describe = |value: &Bytes| {
             let plain = self.unsealed.keyring.open(key, value).ok()?;
-            let Some((uuid, rest)) = in_mount else { return Objects::of_core(&local, &plain) };
-            Some(Objects::of_mount(self.mounts.get(uuid)?, &String::from_utf8_lossy(rest), &plain, &self.roles))
+            let Some((uuid, rest)) = in_mount else { return core_objects(&local, &plain) };
+            let (mount, key) = (self.mounts.get(uuid)?, &String::from_utf8_lossy(rest));
+            let of_core = if mount.kind == "identity" { IDENTITY } else { Description::PLAIN };
+            let backend = self.catalog.find(&mount.kind, mount.class == MountClass::Auth, &mount.options);
+            let record = StoredRecord { mount: &mount.path, key, plain: &plain, role_names: &self.roles };
+            Some(Objects::of_mount(&backend.map_or(of_core, |backend| backend.describe()), &record))
         };
         let [first, second] = values.map(|value| value.and_then(describe).unwrap_or_default());
         let is_custom = in_mount.and_then(|(uuid, _)| self.mounts.get(uuid)).is_some_and(|mount| self.is_custom(mount));
@@ -93,12 +97,10 @@ impl Comparison {
 
     /// Returns whether a program has added the backend of this mount.
     fn is_custom(&self, mount: &Mount) -> bool {
-        let (kind, is_auth) = (mount.kind.as_str(), mount.class == MountClass::Auth);
-        let built_in = if is_auth { self.catalog.auth_kinds } else { self.catalog.engine_kinds };
-        (self.catalog.has)(kind, is_auth) && !built_in.contains(&canonical_kind(kind))
+        self.catalog.get(&mount.kind, mount.class == MountClass::Auth).is_some_and(|it| it.origin == Origin::Custom)
     }
 
-    /// Notes the paths of mounts and namespaces, and the names of AppRole's roles.
+    /// Notes the paths of mounts and namespaces, and the names of roles.
     fn note_names(&mut self, key: &[u8], value: &Bytes) {
         let open = || self.unsealed.keyring.open(key, value).ok();
         let is_deleted_namespace = has_kind(key, Kind::Pending) && keys::parse_deletion(key).is_some();
@@ -125,13 +127,11 @@ fn split_mount(key: &[u8]) -> Option<(&MountId, &[u8])> {
 }
 
 impl Differences {
-    /// Any record of a custom backend may be a key.
-    fn add(&mut self, namespace: NamespaceId, Objects(mut first): Objects, Objects(second): Objects, is_custom: bool) {
-        let lost = first.iter().filter(|(object, content)| {
-            (is_custom || KEY_KINDS.contains(&object.kind)) && second.get(*object) != Some(*content)
-        });
+    fn add(&mut self, namespace: NamespaceId, first: Objects, second: Objects, is_custom: bool) {
         let room = LOST_KEYS_MAX - self.lost_keys.len();
-        self.lost_keys.extend(lost.take(room).map(|(object, _)| (namespace, object.name.clone())));
+        self.lost_keys
+            .extend(first.lost_keys(&second, is_custom).take(room).map(|object| (namespace, object.name.clone())));
+        let (Objects(mut first), Objects(second)) = (first, second);
         let mut note = |object: Object, change: usize| {
             let (list, name) = (&mut self.kinds.entry(object.kind).or_default()[change], (namespace, object.name));
             list.count += 1;
@@ -197,10 +197,9 @@ mod tests {
 
     #[test]
     fn a_long_list_is_cut_but_counted() {
-        let mount = Mount { kind: "kv".into(), path: "secret/".into(), ..Mount::default() };
         let mut differences = Differences::default();
         for number in 0..NAMES_MAX + 7 {
-            let secret = Objects::of_mount(&mount, &format!("metadata/{number:04}"), b"", &BTreeMap::new());
+            let secret = Objects::of(ObjectKind::Secrets, format!("secret/{number:04}"), b"");
             differences.add(NamespaceId::ROOT, secret, Objects::default(), false);
         }
         let row = &differences.to_json()[0];
@@ -209,34 +208,5 @@ mod tests {
         let summary = differences.summary(&[ObjectKind::Secrets]).unwrap();
         assert!(summary.starts_with("secrets (1007: secret/0000, ") && summary.ends_with("secret/0004, ...)"));
         assert!(!differences.loses_keys());
-    }
-
-    #[test]
-    fn a_key_is_lost_unless_the_second_state_has_it() {
-        let versions = |count: usize| {
-            let versions = (0..count).map(|number| (number.to_string(), json!({ "hmac": number })));
-            json!({ "versions": versions.collect::<serde_json::Map<_, _>>(), "latest": count })
-        };
-        let (none, one, two) = (json!({}), json!({ "password": 1 }), json!({ "password": 2 }));
-        let issuer = json!({ "issuers": { "a": {} } });
-        for (kind, key, first, second, is_lost) in [
-            ("transit", "keys/a", &versions(2), &versions(1), true),
-            ("transit", "keys/a", &versions(1), &versions(2), false),
-            ("ssh", "authority", &issuer, &none, true),
-            ("ssh", "authority", &none, &issuer, false),
-            ("database", "root/a", &two, &one, true),
-            ("database", "roles/a", &two, &one, false),
-            ("aws", "rotation/new-key", &two, &one, true),
-            ("ldap", "config", &json!({ "next_bindpass": "a" }), &none, true),
-            ("ldap", "config", &two, &one, false),
-            ("custom", "a", &two, &one, true),
-        ] {
-            let (mount, mut differences) = (Mount { kind: kind.into(), ..Mount::default() }, Differences::default());
-            let objects = |record: &Value| {
-                Objects::of_mount(&mount, key, &holdfast_backend::json::encode(record), &BTreeMap::new())
-            };
-            differences.add(NamespaceId::ROOT, objects(first), objects(second), kind == "custom");
-            assert_eq!(differences.loses_keys(), is_lost, "{kind} {key}: {first} to {second}");
-        }
     }
 }

@@ -140,8 +140,8 @@ impl ChildJob<'_> {
             }
             ChildTask::PeriodicWork(uuid) => {
                 let Some(mount) = mounts.namespaces.indexed_mount(&unsealed, uuid).await? else { return Ok(None) };
-                let backend = (mounts.catalog.find)(&mount.kind, mount.is_auth, &BTreeMap::new());
-                if !backend.is_some_and(|backend| backend.has_periodic_work()) {
+                let backend = mounts.catalog.find(&mount.kind, mount.is_auth, &BTreeMap::new());
+                if backend.is_none_or(|backend| backend.describe().periodic.is_none()) {
                     return Ok(None);
                 }
                 NamespaceId::new(mount.namespace)

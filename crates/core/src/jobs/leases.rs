@@ -453,7 +453,7 @@ async fn revoke_lease(core: &Core, unsealed: &UnsealedKeys, mount: Option<&Mount
         let (backend, kept, mut txn) = core.mounts.open_external_work(unsealed, mount).await?;
         let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid);
         let outside = core.mounts.external_context(mount, &mut view, &kept);
-        let revoke = backend.revoke_issued_at(&secret, ending.lease.issued, outside);
+        let revoke = backend.leases().revoke(&secret, ending.lease.issued, outside);
         let revoked = run_with_timeout(mount, kept.answer_memory().scope(revoke)).await;
         revoked.inspect_err(|error| core.metrics.report_dependency_failure(Part::AccountService, &mount.path, error))
     };
@@ -467,7 +467,7 @@ async fn notify_engine(core: &Core, txn: &mut BarrierTxn, mount: &Mount, lease: 
     let secret: Value = serde_json::from_slice(&lease.secret).map_err(|error| Error::Internal(error.to_string()))?;
     let (request, kept) = (Request::internal(&mount.path), core.mounts.mount_cache(mount));
     let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
-    backend.ended(&secret, core.mounts.call_context(&request, mount, "", &mut view, &kept)).await
+    backend.leases().ended(&secret, core.mounts.call_context(&request, mount, "", &mut view, &kept)).await
 }
 
 /// Marks some pages of leases as due, whose token is revoked in `epoch`. Returns whether more may be left.

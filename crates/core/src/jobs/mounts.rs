@@ -16,7 +16,7 @@ use crate::jobs::leases::{expire_mount_leases, has_leases};
 use crate::jobs::memberships::end_memberships;
 use crate::jobs::mount_transfer;
 use holdfast_backend::logical::{Error, Request, Result};
-use holdfast_backend::{Backend, MountCache};
+use holdfast_backend::{Description, MountCache};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
@@ -95,13 +95,16 @@ pub(crate) async fn run_periodic_work(core: &Core, unsealed: &UnsealedKeys, term
     let (mut busy, mut failure) = (false, None);
     for found in router.all(MountClass::Secret).chain(router.all(MountClass::Auth)) {
         let mount = &found.record;
-        let Some(backend) = core.mounts.backend(mount) else { continue };
-        if mount.upgrading || !core.mounts.memory.is_tick_due(&mount.uuid, backend.tick_every(), now) {
+        let backend = core.mounts.describe(mount);
+        if backend.periodic.is_none()
+            || mount.upgrading
+            || !core.mounts.memory.is_tick_due(&mount.uuid, backend.tick_every, now)
+        {
             continue;
         }
         let mut txn = core.state.begin_job(unsealed, NamespaceId::new(mount.namespace), term);
         txn.expect_revision(&mount.key(), found.revision);
-        match tick(core, unsealed, txn, mount, backend).await {
+        match tick(core, unsealed, txn, mount, &backend).await {
             Ok(true) => busy = true,
             Ok(false) => core.mounts.memory.record_tick(mount.uuid, now),
             // A failure does not stop the work of other mounts.
@@ -123,17 +126,18 @@ pub(super) async fn tick_child_mount(
     let mut txn = core.state.begin_job(unsealed, namespace, term);
     let mount = read_mount(&mut txn, uuid).await?.filter(|mount| !mount.disabling && !mount.upgrading);
     let Some(mount) = mount else { return Ok(None) };
-    let Some(backend) = core.mounts.backend(&mount) else { return Ok(None) };
+    let backend = core.mounts.describe(&mount);
+    let Some(periodic) = backend.periodic else { return Ok(None) };
     // An idle mount gets no memory.
     let (request, kept) = (Request::internal(&mount.path), MountCache::default());
     let mut reads = core.state.begin_in(unsealed, namespace);
     let mut view = MountView::new(&mut reads, mount.namespace, uuid);
-    if backend.is_idle(core.mounts.call_context(&request, &mount, "", &mut view, &kept)).await? {
+    if periodic.is_idle(core.mounts.call_context(&request, &mount, "", &mut view, &kept)).await? {
         core.backlogs.remove(Queue::Mount(namespace, *uuid));
         return Ok(None);
     }
-    let more = tick(core, unsealed, txn, &mount, backend).await?;
-    Ok(Some(if more { Duration::ZERO } else { backend.tick_every() }))
+    let more = tick(core, unsealed, txn, &mount, &backend).await?;
+    Ok(Some(if more { Duration::ZERO } else { backend.tick_every }))
 }
 
 /// Returns whether the next step should follow immediately. `txn` has the mount in its read set.
@@ -142,19 +146,20 @@ async fn tick(
     unsealed: &UnsealedKeys,
     mut txn: BarrierTxn,
     mount: &Mount,
-    backend: &'static dyn Backend,
+    backend: &Description<'_>,
 ) -> Result<bool> {
-    if backend.rotates_by_schedule() && !admits_rotation(core).await? {
+    let Some(periodic) = backend.periodic else { return Ok(false) };
+    if backend.rotates_by_schedule && !admits_rotation(core).await? {
         return Ok(false);
     }
     let kept = core.mounts.open_cache(unsealed, mount).await?;
     let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid);
     let request = Request::internal(&mount.path);
-    let due = backend.due(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await?;
-    let more = backend.tick(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await?;
+    let due = periodic.due(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await?;
+    let more = periodic.tick(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await?;
     let (queue, page) = (Queue::Mount(NamespaceId::new(mount.namespace), mount.uuid), core.runtime.limits.tick_page);
     core.backlogs.record_step(queue, Step { items: page, page, has_more: more, overdue: None });
-    if !due.is_empty() && backend.waits_for_secondaries() && !core.replication.are_secondaries_current().await {
+    if !due.is_empty() && backend.waits_for_secondaries && !core.replication.are_secondaries_current().await {
         tracing::warn!(mount = mount.path, "a DR secondary lags, so an old credential stays valid: will retry");
         return Ok(false);
     }

@@ -54,7 +54,7 @@ async fn needed_settings(core: &Core, unsealed: &UnsealedKeys, mount: &Mount) ->
             for id in ids {
                 let Some(lease) = store::get(&mut reads, id).await? else { continue };
                 let secret = serde_json::from_slice(&lease.secret).unwrap_or_default();
-                let Some(setting) = backend.revocation_setting(&secret) else { return Ok(settings) };
+                let Some(setting) = backend.leases().revocation_setting(&secret) else { return Ok(settings) };
                 settings.insert(setting);
             }
         }

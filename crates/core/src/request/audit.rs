@@ -212,6 +212,7 @@ impl Core {
         let mut details = RequestDetails::default();
         details.is_deferred = audited.is_read && !matches!(audit, AuditMode::Later | AuditMode::AnswerLater);
         details.has_user_data = has_user_data(audited.mount.as_deref(), request);
+        details.secret_fields = Some(Arc::clone(self.mounts.catalog.secret_fields()));
         for level in lower_groups.iter().filter(|level| !level.policies.is_empty()) {
             details.namespace_policies.insert(level.path.clone(), level.policies.clone());
         }

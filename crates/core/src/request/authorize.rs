@@ -640,7 +640,7 @@ pub(crate) fn mount_type(mount: &Mount) -> MountType<'_> {
 
 pub(crate) fn mount_aliases(mounts: &Mounts, mount: &Mount) -> MountAliases {
     match mounts.backend(mount) {
-        Some(backend) => MountAliases::new(&mount.path, backend.path_aliases()),
+        Some(backend) => MountAliases::new(&mount.path, backend.describe().path_aliases),
         None => MountAliases::builtin(&mount.path),
     }
 }

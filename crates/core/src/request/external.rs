@@ -142,7 +142,7 @@ impl Core {
         }
         let lasting = match request.operation {
             Operation::Delete => Some("the server goes on with the deletion"),
-            _ => self.mounts.backend(mount).and_then(|backend| backend.failure_notice(&intent.0)),
+            _ => self.mounts.backend(mount).and_then(|backend| backend.accounts().failure_notice(&intent.0)),
         };
         let next = lasting.unwrap_or("the change is rolled back");
         Err(match error {
@@ -184,7 +184,7 @@ impl Core {
         };
         let done = {
             let mut view = MountView::new(&mut reads, mount.namespace, &mount.uuid).with_confirmation(&self.state);
-            let act = backend.act(&intent.0, self.mounts.external_context(mount, &mut view, &kept));
+            let act = backend.accounts().act(&intent.0, self.mounts.external_context(mount, &mut view, &kept));
             let late = |_| Err(Error::Unknown(format!("{} got no answer in time", mount.path)));
             tokio::time::timeout(limits::OUTSIDE, kept.answer_memory().scope(act)).await.unwrap_or_else(late)
         };
@@ -192,7 +192,7 @@ impl Core {
         self.runtime.trace.event("outside", format_args!("intent carried out"));
         holdfast_base::runtime::failpoint::panic_at("intent carried out");
         delay(DelayPoint::Outside).await;
-        let is_convergent = backend.is_convergent(&intent.0);
+        let is_convergent = backend.accounts().is_convergent(&intent.0);
         match done {
             Ok(done) => {
                 retain_conditions(&mut reads, is_convergent, &done.writes);

@@ -103,7 +103,7 @@ impl Core {
         let id = authorized.namespace.with_suffix(lease::new_id(&self.runtime.entropy, &request.path));
         store::create(txn, &id, &lease);
         if let Some(backend) = self.mounts.backend(mount) {
-            backend.link_lease(&new.secret, &id, &mut MountView::new(txn, mount.namespace, &mount.uuid)).await?;
+            backend.leases().link(&new.secret, &id, &mut MountView::new(txn, mount.namespace, &mount.uuid)).await?;
         }
         response.lease = Some(logical::Lease { id, duration: life, renewable: new.renewable });
         Ok(response)
@@ -121,7 +121,7 @@ impl Core {
         let mount = &authorized.mount;
         let Some(backend) = self.mounts.backend(mount) else { return Ok(()) };
         let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
-        let Some((id, refusal)) = backend.presented_lease(&authorized.rest, request, &mut view).await? else {
+        let Some((id, refusal)) = backend.leases().presented(&authorized.rest, request, &mut view).await? else {
             return Ok(());
         };
         let Some(lease) = store::get(txn, &id).await? else { return Err(refusal) };
@@ -192,7 +192,7 @@ impl Core {
         let (backend, kept, mut reads) = self.mounts.open_external_work(unsealed, &mount).await?;
         let mut view = MountView::new(&mut reads, mount.namespace, &mount.uuid);
         // An id is the path of the request and a random part.
-        let present = backend.lease_limits(id.rsplit('/').nth(1).unwrap_or_default(), &mut view).await?;
+        let present = backend.leases().limits(id.rsplit('/').nth(1).unwrap_or_default(), &mut view).await?;
         let longest = ttl::min_nonzero(old.max_ttl, self.mounts.lease_bounds_in_tenant(unsealed, &mount).await?.max);
         let longest = ttl::min_nonzero(present.max_ttl, longest);
         let asked = if increment.is_zero() { ttl::min_nonzero(present.ttl, old.ttl) } else { increment };
@@ -203,7 +203,7 @@ impl Core {
         }
         let until = now.plus(life);
         let secret: Value = serde_json::from_slice(&old.secret).map_err(|error| Error::Internal(error.to_string()))?;
-        let renew = backend.renew(&secret, until, self.mounts.external_context(&mount, &mut view, &kept));
+        let renew = backend.leases().renew(&secret, until, self.mounts.external_context(&mount, &mut view, &kept));
         run_with_timeout(&mount, kept.answer_memory().scope(renew)).await?;
         holdfast_base::runtime::delay::hold_point("lease-renewal").await;
         store::update(&mut txn, id, &old, &Lease { renewed: Some(now), expires: until, ..old.clone() });

@@ -183,8 +183,7 @@ impl Core {
             mut warnings,
         } = login;
         // A strict binding replaces the networks by the client's address, so that address must lie within them.
-        let is_transferable = !params.strictly_bind_ip
-            && self.mounts.backend(mount).is_some_and(|backend| backend.allows_login_for_other_hosts());
+        let is_transferable = !params.strictly_bind_ip && self.mounts.describe(mount).allows_login_for_other_hosts;
         if !is_transferable && !cidr::allows_client(&params.bound_cidrs, &request.client.address) {
             return Err(Error::denied());
         }

@@ -524,7 +524,7 @@ impl ClientLimits {
         let Some(backend) = self.mounts.backend(mount) else { return Ok(None) };
         let kept = self.mounts.mount_cache(mount);
         let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
-        backend.role_of_login(self.mounts.call_context(request, mount, &routed.rest, &mut view, &kept)).await
+        backend.logins().role_of_login(self.mounts.call_context(request, mount, &routed.rest, &mut view, &kept)).await
     }
 }
 

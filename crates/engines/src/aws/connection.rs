@@ -321,7 +321,7 @@ impl CallError {
     }
 }
 
-/// The kind of the error says whether the call may have had an effect: see `Backend::act`.
+/// The kind of the error says whether the call may have had an effect: see `Accounts::act`.
 impl From<CallError> for Error {
     fn from(failure: CallError) -> Error {
         let CallError { action, error, is_retry } = &failure;

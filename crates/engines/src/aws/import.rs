@@ -9,8 +9,28 @@ use super::creds::{NOT_RANDOM, NameSource};
 use super::role::{self, Role};
 use super::static_role::{self, StaticRole};
 use super::{AwsEngine, LeaseSecret, user};
+use holdfast_backend::import::kinds::{Kind, Stage, Transfer, named, single};
 use holdfast_backend::import::{Draft, ForeignLease, Import, ImportError, ImportResult, Importer, Object};
 use holdfast_base::runtime::UnixTime;
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        transfer: Transfer::CopyWithout(
+            "the API gives no secret_key: if this setting has an access_key, write a new key",
+        ),
+        // Without this setting, the roles would use the server's own identity. With half a key, they fail.
+        stage: Stage::Policies,
+        restricts: true,
+        defaults: &[("max_retries", "-1"), ("username_template", super::config::DEFAULT_USERNAME_TEMPLATE)],
+        ..single("config/root")
+    },
+    single("config/lease"),
+    named("roles", "roles"),
+    Kind {
+        transfer: Transfer::ByHand("creating a static role replaces a key: create it when the old server is sealed"),
+        ..named("static-roles", "roles")
+    },
+];
 
 impl Importer for AwsEngine {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

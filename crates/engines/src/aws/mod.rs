@@ -21,24 +21,19 @@ mod static_role;
 mod tests;
 mod user;
 
-use std::time::Duration;
-
-use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
 use holdfast_backend::intent::{decode, require_undo};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::policy::aliases::PathAlias;
+use holdfast_backend::objects::{ObjectKind, Objects};
 use holdfast_backend::rotation::root_key;
 use holdfast_backend::{
-    Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, RenewalLimits,
+    Accounts, Backend, BoxResult, Call, Description, Effect, ExternalContext, ExternalIntent, ExternalResult, Leases,
+    MountTxn, Periodic, RecordWrite, RenewalLimits,
 };
 use holdfast_base::runtime::UnixTime;
-
-pub use config::DEFAULT_USERNAME_TEMPLATE;
 
 pub struct AwsEngine;
 
@@ -49,13 +44,16 @@ enum Question {
     DescribeUser(String),
 }
 
-/// A change at AWS, apart from those of [`root_key`].
+/// A change at AWS.
 #[derive(Serialize, Deserialize)]
 enum Intent {
     CreateUser(Box<user::NewUser>),
     /// Only the periodic work has this intent.
     DeleteUser(String),
     ChangeStaticRole(static_role::Attempt),
+    /// This and the next one are the variants of [`root_key::Intent`].
+    Create(root_key::Attempt),
+    Delete(root_key::UnusedKeys),
 }
 
 /// The secret of a lease.
@@ -87,15 +85,29 @@ impl Backend for AwsEngine {
         routes::ENDPOINTS
     }
 
-    fn path_aliases(&self) -> &'static [PathAlias] {
-        routes::PATH_ALIASES
+    fn describe(&self) -> Description<'_> {
+        Description {
+            accounts: Some(&IamUsers),
+            leases: Some(&IamUsers),
+            periodic: Some(self),
+            path_aliases: routes::PATH_ALIASES,
+            named_records: &[("role/", ObjectKind::Roles, "roles/")],
+            unnamed_records: &["static-user/"],
+            split_record: |record| {
+                let (name, mount, role) = (record.below("static-role")?, record.mount, record.json());
+                let settings = format!("{}{}", role["user_id"], role["period"]);
+                let mut objects = Objects::of(ObjectKind::Roles, format!("{mount}static-roles/{name}"), settings);
+                let key = role["access_key"].to_string();
+                objects.add(ObjectKind::RotatedPasswords, format!("{mount}static-creds/{name}"), key);
+                Some(objects)
+            },
+            importer: Some(&AwsEngine),
+            migrated_objects: import::KINDS,
+            ..root_key::describe::<config::Config>()
+        }
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&AwsEngine)
-    }
-
-    fn ask<'a>(&'a self, question: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, mut outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(async move {
             let answer = if question == root_key::LIST_KEYS {
                 root_key::list_key_ids::<config::Config>(outside).await
@@ -112,72 +124,63 @@ impl Backend for AwsEngine {
             })
         })
     }
+}
 
-    fn act<'a>(&'a self, intent: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
-        Box::pin(async move {
-            if root_key::is_intent(intent) {
-                return root_key::create_key::<config::Config>(intent, outside).await;
+struct IamUsers;
+
+impl Accounts for IamUsers {
+    type Intent = Intent;
+
+    async fn act(&self, intent: Intent, mut outside: ExternalContext<'_>) -> Result<ExternalResult> {
+        match intent {
+            Intent::CreateUser(user) => user.create(&mut outside).await,
+            Intent::Create(attempt) => {
+                root_key::create_key::<config::Config>(root_key::Intent::Create(attempt), outside).await
             }
-            match decode(intent)? {
-                Intent::CreateUser(user) => user.create(&mut outside).await,
-                Intent::DeleteUser(_) => Err(Error::Internal("no request deletes a user by an intent".into())),
-                Intent::ChangeStaticRole(attempt) => attempt.run(&mut outside).await.map_err(require_undo),
-            }
-        })
+            Intent::DeleteUser(_) | Intent::Delete(_) => Err(Error::Internal("no request has this intent".into())),
+            Intent::ChangeStaticRole(attempt) => attempt.run(&mut outside).await.map_err(require_undo),
+        }
     }
 
-    fn creates_lease(&self, intent: &Value) -> bool {
-        matches!(decode(intent), Ok(Intent::CreateUser(_)))
+    async fn undo(&self, intent: Intent, mut outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
+        let undo_root = root_key::delete_unused_key::<config::Config>;
+        match intent {
+            Intent::CreateUser(user) => user.roll_back(&mut outside).await.map(|()| Vec::new()),
+            Intent::DeleteUser(name) => user::delete(&name, UnixTime(0), &mut outside).await.map(|()| Vec::new()),
+            Intent::ChangeStaticRole(attempt) => attempt.finish(&mut outside).await,
+            Intent::Create(attempt) => undo_root(root_key::Intent::Create(attempt), outside).await,
+            Intent::Delete(keys) => undo_root(root_key::Intent::Delete(keys), outside).await,
+        }
     }
 
-    fn undo<'a>(
-        &'a self,
-        intent: &'a Value,
-        mut outside: ExternalContext<'a>,
-    ) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
-        Box::pin(async move {
-            if root_key::is_intent(intent) {
-                return root_key::delete_unused_key::<config::Config>(intent, outside).await;
-            }
-            match decode(intent)? {
-                Intent::CreateUser(user) => user.roll_back(&mut outside).await.map(|()| Vec::new()),
-                Intent::DeleteUser(name) => user::delete(&name, UnixTime(0), &mut outside).await.map(|()| Vec::new()),
-                Intent::ChangeStaticRole(attempt) => attempt.finish(&mut outside).await,
-            }
-        })
+    fn creates_lease(&self, intent: &Intent) -> bool {
+        matches!(intent, Intent::CreateUser(_))
     }
 
-    fn failure_notice(&self, intent: &Value) -> Option<&'static str> {
-        let is_new_role = matches!(decode(intent).ok()?, Intent::ChangeStaticRole(attempt) if attempt.creates_role());
+    fn failure_notice(&self, intent: &Intent) -> Option<&'static str> {
+        let is_new_role = matches!(intent, Intent::ChangeStaticRole(attempt) if attempt.creates_role());
         is_new_role.then_some("the role is rolled back, but if the user had two keys, one of them may be deleted")
     }
+}
 
-    fn lease_limits<'a>(&'a self, _name: &'a str, txn: &'a mut dyn MountTxn) -> BoxFuture<'a, Result<RenewalLimits>> {
-        Box::pin(async move {
-            let config::LeaseConfig { ttl, max_ttl } = config::load_lease(txn).await?.unwrap_or_default();
-            Ok(RenewalLimits { ttl, max_ttl, ..RenewalLimits::default() })
-        })
+impl Leases for IamUsers {
+    type Secret = LeaseSecret;
+
+    async fn limits(&self, _: &str, txn: &mut dyn MountTxn) -> Result<RenewalLimits> {
+        let config::LeaseConfig { ttl, max_ttl } = config::load_lease(txn).await?.unwrap_or_default();
+        Ok(RenewalLimits { ttl, max_ttl, ..RenewalLimits::default() })
     }
 
-    fn revoke<'a>(&'a self, secret: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
-        self.revoke_issued_at(secret, UnixTime(0), outside)
+    async fn revoke(&self, secret: LeaseSecret, issued: UnixTime, mut outside: ExternalContext<'_>) -> Result<()> {
+        match secret {
+            LeaseSecret::User(name) => user::delete(&name, issued, &mut outside).await,
+            LeaseSecret::Session => Ok(()),
+        }
     }
+}
 
-    fn revoke_issued_at<'a>(
-        &'a self,
-        secret: &'a Value,
-        issued: UnixTime,
-        mut outside: ExternalContext<'a>,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            match decode(secret)? {
-                LeaseSecret::User(name) => user::delete(&name, issued, &mut outside).await,
-                LeaseSecret::Session => Ok(()),
-            }
-        })
-    }
-
-    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+impl Periodic for AwsEngine {
+    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(async move {
             Ok(call.txn.list(static_role::STATIC_ROLES, "", 1).await?.is_empty()
                 && call.txn.list(user::ORPHANS, "", 1).await?.is_empty()
@@ -185,25 +188,12 @@ impl Backend for AwsEngine {
         })
     }
 
-    fn rotates_by_schedule(&self) -> bool {
-        true
-    }
-
-    fn due<'a>(&'a self, mut call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
+    fn due<'a>(&'a self, mut call: Call<'a>) -> BoxResult<'a, Vec<ExternalIntent>> {
         Box::pin(async move {
             let mut due = static_role::begin_due_rotations(&mut call).await?;
             due.extend(user::begin_deleting_orphans(&mut call).await?);
             due.extend(root_key::begin_due_deletion(call).await?);
             Ok(due)
         })
-    }
-
-    /// Each rotation deletes a key that a lagging secondary may still have as its newest one.
-    fn waits_for_secondaries(&self) -> bool {
-        true
-    }
-
-    fn tick_every(&self) -> Duration {
-        Duration::from_secs(5)
     }
 }

@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 
@@ -706,7 +707,7 @@ async fn only_the_periodic_work_deletes_the_old_root_key() {
         setup.advance(Duration::ZERO).await;
         assert_eq!(setup.keys_of("root"), [new]);
     }
-    assert!(AwsEngine.waits_for_secondaries());
+    assert!(AwsEngine.describe().waits_for_secondaries);
 }
 
 #[tokio::test]

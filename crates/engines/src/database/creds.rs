@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use postgres_protocol::password::scram_sha_256;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -46,12 +45,6 @@ pub(super) enum DatabaseTask {
 
 pub(super) fn to_json<T: Serialize>(of: &T) -> Result<Value> {
     serde_json::to_value(of).map_err(|error| Error::Internal(error.to_string()))
-}
-
-/// Reads a value from JSON; the reverse of [`value`].
-pub(super) fn from_json<T: DeserializeOwned>(value: &Value) -> Result<T> {
-    T::deserialize(value)
-        .map_err(|error| Error::Internal(format!("the stored record of a database user is invalid: {error}")))
 }
 
 /// `creds/{name}`: creates a user of a role.

@@ -8,6 +8,7 @@ use super::creds;
 use super::leased_user::LeasedUser;
 use super::role::{self, StaticPassword, StaticRole};
 use super::{Database, mongodb, mysql, statements};
+use holdfast_backend::import::kinds::{Kind, Transfer, named};
 use holdfast_backend::import::{
     Draft, ForeignLease, Import, ImportError, ImportResult, Importer, Object, ROOT_ROTATION, STRAY_CONNECTION_DETAILS,
 };
@@ -21,6 +22,24 @@ const STATEMENT_NAMES: &[(&str, &str)] = &[
     ("rollback", "rollback_statements"),
     ("renewal", "renew_statements"),
     ("rotation", "rotation_statements"),
+];
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        transfer: Transfer::ByHand("the API gives no password: write the connection, with an account of its own"),
+        ignored: STRAY_CONNECTION_DETAILS,
+        optional: &["verify_connection"],
+        ..named("config", "connections")
+    },
+    Kind { defaults: &[("credential_type", "password")], ..named("roles", "roles") },
+    Kind {
+        transfer: Transfer::ByHand(
+            "creating a static role changes its password: create it when the old server is sealed",
+        ),
+        ignored: &["last_vault_rotation", "next_vault_rotation", "ttl"],
+        defaults: &[("credential_type", "password")],
+        ..named("static-roles", "roles")
+    },
 ];
 
 impl Importer for Database {
@@ -251,7 +270,8 @@ mod tests {
             for (role, revocation) in [("ro", &[][..]), ("rich", &["R"]), ("deleted", &["OWN"])] {
                 lease["role"] = json!(role);
                 let user: LeasedUser =
-                    creds::from_json(&example.import_lease(Database, &mut mount, &lease).unwrap()).unwrap();
+                    holdfast_backend::intent::decode(&example.import_lease(Database, &mut mount, &lease).unwrap())
+                        .unwrap();
                 assert_eq!((user.database.as_str(), json!(user.username)), ("pg", lease["username"].clone()));
                 assert_eq!(user.revocation, revocation);
             }

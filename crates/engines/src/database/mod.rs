@@ -20,19 +20,17 @@ mod statements;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
-
-use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use creds::DatabaseTask;
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
+use holdfast_backend::intent::decode;
 use holdfast_backend::logical::{Response, Result};
-use holdfast_backend::policy::aliases::PathAlias;
+use holdfast_backend::objects::ObjectKind;
 use holdfast_backend::rotation::{self, static_password};
 use holdfast_backend::{
-    Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, RenewalLimits, json,
+    Accounts, Backend, BoxResult, Call, Description, Effect, ExternalContext, ExternalIntent, ExternalResult, Leases,
+    MountTxn, Periodic, RecordWrite, RenewalLimits, json,
 };
 use holdfast_base::runtime::UnixTime;
 use leased_user::LeasedUser;
@@ -42,7 +40,7 @@ pub use statements::redact_url;
 pub struct Database;
 
 /// Returns whether the connection or role at this path exists. Its storage key is the path.
-fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
+fn exists(call: Call<'_>) -> BoxResult<'_, bool> {
     Box::pin(async move { Ok(call.txn.get(call.path).await?.is_some()) })
 }
 
@@ -55,39 +53,55 @@ impl Backend for Database {
         routes::ENDPOINTS
     }
 
-    fn path_aliases(&self) -> &'static [PathAlias] {
-        routes::PATH_ALIASES
+    fn describe(&self) -> Description<'_> {
+        Description {
+            accounts: Some(&DatabaseUsers),
+            leases: Some(&DatabaseUsers),
+            periodic: Some(self),
+            tick_every: rotation::timing::ROTATION_MIN,
+            rotates_by_schedule: true,
+            path_aliases: routes::PATH_ALIASES,
+            uses_host: true,
+            snapshot_advice: Some("the passwords in a snapshot are outdated"),
+            named_records: &[
+                ("root/", ObjectKind::RotatedPasswords, "config/"),
+                ("static-passwords/", ObjectKind::RotatedPasswords, "static-creds/"),
+                ("static-roles/", ObjectKind::Roles, "static-roles/"),
+            ],
+            unnamed_records: &["locks/"],
+            importer: Some(&Database),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Database)
-    }
-
-    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(async move {
-            creds::from_json::<config::Verification>(question)?.run(outside).await?;
+            decode::<config::Verification>(question)?.run(outside).await?;
             Ok(Value::Bool(true))
         })
     }
+}
 
-    fn act<'a>(&'a self, intent: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
-        Box::pin(async move { creds::from_json::<DatabaseTask>(intent)?.execute(&mut outside).await })
+struct DatabaseUsers;
+
+impl Accounts for DatabaseUsers {
+    type Intent = DatabaseTask;
+
+    async fn act(&self, intent: DatabaseTask, mut outside: ExternalContext<'_>) -> Result<ExternalResult> {
+        intent.execute(&mut outside).await
     }
 
-    fn undo<'a>(
-        &'a self,
-        intent: &'a Value,
-        mut outside: ExternalContext<'a>,
-    ) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
-        Box::pin(async move { creds::from_json::<DatabaseTask>(intent)?.undo(&mut outside).await })
+    async fn undo(&self, intent: DatabaseTask, mut outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
+        intent.undo(&mut outside).await
     }
 
-    fn is_convergent(&self, intent: &Value) -> bool {
-        creds::from_json::<DatabaseTask>(intent).is_ok_and(|task| !matches!(task, DatabaseTask::Create { .. }))
+    fn is_convergent(&self, intent: &DatabaseTask) -> bool {
+        !matches!(intent, DatabaseTask::Create { .. })
     }
 
-    fn failure_notice(&self, intent: &Value) -> Option<&'static str> {
-        match creds::from_json::<DatabaseTask>(intent).ok()? {
+    fn failure_notice(&self, intent: &DatabaseTask) -> Option<&'static str> {
+        match intent {
             DatabaseTask::Create { .. } => None,
             DatabaseTask::RotateStatic(rotation) if rotation.is_new => {
                 Some("the new role is rolled back if no statement could be sent, and may be completed otherwise")
@@ -95,49 +109,40 @@ impl Backend for Database {
             DatabaseTask::RotateStatic { .. } | DatabaseTask::RotateRoot { .. } => Some(rotation::FAILURE_NOTICE),
         }
     }
+}
 
-    fn tick_every(&self) -> Duration {
-        rotation::timing::ROTATION_MIN
+impl Leases for DatabaseUsers {
+    type Secret = LeasedUser;
+
+    async fn limits(&self, name: &str, txn: &mut dyn MountTxn) -> Result<RenewalLimits> {
+        let role: Option<role::Role> = json::get(txn, &role::role_key(name)).await?;
+        let (ttl, max_ttl) = role.map(|role| (role.ttl, role.max_ttl)).unwrap_or_default();
+        Ok(RenewalLimits { ttl, max_ttl, ..RenewalLimits::default() })
     }
 
-    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+    async fn renew(&self, secret: LeasedUser, until: UnixTime, mut outside: ExternalContext<'_>) -> Result<()> {
+        secret.renew(&mut outside, until).await
+    }
+
+    async fn revoke(&self, secret: LeasedUser, _: UnixTime, mut outside: ExternalContext<'_>) -> Result<()> {
+        secret.revoke(&mut outside).await
+    }
+
+    fn revocation_setting(&self, secret: &LeasedUser) -> Option<String> {
+        Some(config::connection_key(&secret.database))
+    }
+}
+
+impl Periodic for Database {
+    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(static_password::is_idle(call))
     }
 
-    fn rotates_by_schedule(&self) -> bool {
-        true
-    }
-
-    fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
+    fn due<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, Vec<ExternalIntent>> {
         Box::pin(async move {
             let due = static_password::begin_due_rotations::<role::StaticRole>(call).await?;
             Ok(due.into_iter().map(creds::static_intent).collect())
         })
-    }
-
-    fn lease_limits<'a>(&'a self, name: &'a str, txn: &'a mut dyn MountTxn) -> BoxFuture<'a, Result<RenewalLimits>> {
-        Box::pin(async move {
-            let role: Option<role::Role> = json::get(txn, &role::role_key(name)).await?;
-            let (ttl, max_ttl) = role.map(|role| (role.ttl, role.max_ttl)).unwrap_or_default();
-            Ok(RenewalLimits { ttl, max_ttl, ..RenewalLimits::default() })
-        })
-    }
-
-    fn renew<'a>(
-        &'a self,
-        secret: &'a Value,
-        until: UnixTime,
-        mut outside: ExternalContext<'a>,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { creds::from_json::<LeasedUser>(secret)?.renew(&mut outside, until).await })
-    }
-
-    fn revocation_setting(&self, secret: &Value) -> Option<String> {
-        Some(config::connection_key(&creds::from_json::<LeasedUser>(secret).ok()?.database))
-    }
-
-    fn revoke<'a>(&'a self, secret: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { creds::from_json::<LeasedUser>(secret)?.revoke(&mut outside).await })
     }
 }
 

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use serde_json::json;
 
 use super::*;
@@ -28,7 +30,7 @@ fn mount() -> TestMount<Database> {
 
 fn task(effect: Effect) -> DatabaseTask {
     match effect {
-        Effect::Act(ExternalIntent(intent)) => creds::from_json(&intent).unwrap(),
+        Effect::Act(ExternalIntent(intent)) => holdfast_backend::intent::decode(&intent).unwrap(),
         other => panic!("not an act: {other:?}"),
     }
 }

@@ -13,11 +13,30 @@ use super::loan::{self, Borrower, LeasedLoan, LoanId};
 use super::names::{OWNERS, account_key, normalize_account};
 use super::static_role::StaticRole;
 use super::{LdapEngine, LeaseSecret};
+use holdfast_backend::import::kinds::{Kind, Transfer, named, single};
 use holdfast_backend::import::{Draft, ForeignLease, Import, ImportError, ImportResult, Importer, Object};
 use holdfast_backend::json as record;
 use holdfast_backend::rotation::root_password::{RootPassword, root_password_key};
 use holdfast_backend::rotation::static_password::{StaticPassword, static_password_key, static_role_key};
 use holdfast_base::runtime::UnixTime;
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        transfer: Transfer::ByHand("the API gives no bindpass: write this setting, with an account of its own"),
+        defaults: &[("credential_type", "password")],
+        ..single("config")
+    },
+    named("role", "roles"),
+    Kind {
+        transfer: Transfer::ByHand("a static role changes its password: create it when the old server is sealed"),
+        ignored: &["last_vault_rotation"],
+        ..named("static-role", "roles")
+    },
+    Kind {
+        transfer: Transfer::ByHand("creating a set changes its passwords: create it when the old server is sealed"),
+        ..named("library", "sets")
+    },
+];
 
 impl Importer for LdapEngine {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

@@ -24,19 +24,21 @@ mod tests;
 
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use config::{Config, ROOT_NAME};
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
-use holdfast_backend::intent::{decode, require_undo};
+use holdfast_backend::intent::require_undo;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::objects::ObjectKind;
 use holdfast_backend::rotation::root_password::{self, RootRotation};
 use holdfast_backend::rotation::static_password::{self, StaticRotation};
 use holdfast_backend::rotation::{FAILURE_NOTICE, timing};
-use holdfast_backend::{Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, RecordWrite};
+use holdfast_backend::{
+    Accounts, Backend, BoxResult, Call, Description, Effect, ExternalContext, ExternalIntent, ExternalResult, Leases,
+    Periodic, RecordWrite,
+};
 use holdfast_base::runtime::UnixTime;
 use static_role::StaticRole;
 
@@ -75,58 +77,70 @@ impl Backend for LdapEngine {
         routes::ENDPOINTS
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&LdapEngine)
+    fn describe(&self) -> Description<'_> {
+        Description {
+            accounts: Some(&DirectoryAccounts),
+            leases: Some(&DirectoryAccounts),
+            periodic: Some(self),
+            tick_every: timing::ROTATION_MIN,
+            rotates_by_schedule: true,
+            uses_host: true,
+            named_records: &[
+                ("root/", ObjectKind::RotatedPasswords, "config"),
+                ("static-passwords/", ObjectKind::RotatedPasswords, "static-cred/"),
+                ("static-roles/", ObjectKind::Roles, "static-role/"),
+                ("library/", ObjectKind::Roles, "library/"),
+                ("loans/", ObjectKind::Credentials, "library"),
+            ],
+            unnamed_records: &["owners/"],
+            importer: Some(&LdapEngine),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
+    }
+}
+
+struct DirectoryAccounts;
+
+impl Accounts for DirectoryAccounts {
+    type Intent = Intent;
+
+    async fn act(&self, intent: Intent, mut outside: ExternalContext<'_>) -> Result<ExternalResult> {
+        let outside = &mut outside;
+        match intent {
+            Intent::CreateAccount(account) => account.create(outside).await,
+            Intent::RotateRoot(rotation) => root_password::execute::<Config>(outside, ROOT_NAME, Some(rotation)).await,
+            Intent::RotateStatic(rotation) => rotation.execute::<StaticRole>(outside).await,
+            // These two have reserved accounts, which only the rollback releases.
+            Intent::ExtendSet(change) => change.execute(outside).await.map_err(require_undo),
+            Intent::CheckOut(check_out) => check_out.execute(outside).await.map_err(require_undo),
+            Intent::CheckIn(check_in) => check_in.execute(outside).await,
+        }
     }
 
-    fn act<'a>(&'a self, intent: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
-        Box::pin(async move {
-            let outside = &mut outside;
-            match decode(intent)? {
-                Intent::CreateAccount(account) => account.create(outside).await,
-                Intent::RotateRoot(rotation) => {
-                    root_password::execute::<Config>(outside, ROOT_NAME, Some(rotation)).await
-                }
-                Intent::RotateStatic(rotation) => rotation.execute::<StaticRole>(outside).await,
-                // These two have reserved accounts, which only the rollback releases.
-                Intent::ExtendSet(change) => change.execute(outside).await.map_err(require_undo),
-                Intent::CheckOut(check_out) => check_out.execute(outside).await.map_err(require_undo),
-                Intent::CheckIn(check_in) => check_in.execute(outside).await,
-            }
-        })
+    async fn undo(&self, intent: Intent, mut outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
+        let outside = &mut outside;
+        match intent {
+            Intent::CreateAccount(account) => account.roll_back(outside).await.map(|()| Vec::new()),
+            Intent::RotateRoot(rotation) => root_password::resume::<Config>(outside, ROOT_NAME, Some(&rotation)).await,
+            Intent::RotateStatic(rotation) => rotation.resume::<StaticRole>(outside).await,
+            Intent::ExtendSet(change) => loan::release(outside.data, &change.reservations).await,
+            // No client has received the new password, so it may stay.
+            Intent::CheckOut(check_out) => loan::release(outside.data, &[check_out.lease.loan]).await,
+            Intent::CheckIn(_) => Ok(Vec::new()),
+        }
     }
 
-    fn undo<'a>(
-        &'a self,
-        intent: &'a Value,
-        mut outside: ExternalContext<'a>,
-    ) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
-        Box::pin(async move {
-            let outside = &mut outside;
-            match decode(intent)? {
-                Intent::CreateAccount(account) => account.roll_back(outside).await.map(|()| Vec::new()),
-                Intent::RotateRoot(rotation) => {
-                    root_password::resume::<Config>(outside, ROOT_NAME, Some(&rotation)).await
-                }
-                Intent::RotateStatic(rotation) => rotation.resume::<StaticRole>(outside).await,
-                Intent::ExtendSet(change) => loan::release(outside.data, &change.reservations).await,
-                // No client has received the new password, so it may stay.
-                Intent::CheckOut(check_out) => loan::release(outside.data, &[check_out.lease.loan]).await,
-                Intent::CheckIn(_) => Ok(Vec::new()),
-            }
-        })
+    fn creates_lease(&self, intent: &Intent) -> bool {
+        matches!(intent, Intent::CreateAccount(_) | Intent::CheckOut(_))
     }
 
-    fn creates_lease(&self, intent: &Value) -> bool {
-        matches!(decode(intent), Ok(Intent::CreateAccount(_) | Intent::CheckOut(_)))
+    fn is_convergent(&self, intent: &Intent) -> bool {
+        !matches!(intent, Intent::CreateAccount(_))
     }
 
-    fn is_convergent(&self, intent: &Value) -> bool {
-        decode(intent).is_ok_and(|intent| !matches!(intent, Intent::CreateAccount(_)))
-    }
-
-    fn failure_notice(&self, intent: &Value) -> Option<&'static str> {
-        Some(match decode(intent).ok()? {
+    fn failure_notice(&self, intent: &Intent) -> Option<&'static str> {
+        Some(match intent {
             Intent::CreateAccount(_) | Intent::CheckOut(_) => return None,
             Intent::RotateStatic(rotation) if rotation.is_new => "the new role stays only if its password can be set",
             Intent::RotateStatic(_) | Intent::RotateRoot(_) => FAILURE_NOTICE,
@@ -134,70 +148,57 @@ impl Backend for LdapEngine {
             Intent::CheckIn(_) => "the accounts stay checked out, but may have lost their passwords",
         })
     }
+}
 
-    fn renew<'a>(
-        &'a self,
-        secret: &'a Value,
-        until: UnixTime,
-        outside: ExternalContext<'a>,
-    ) -> BoxFuture<'a, Result<()>> {
-        // `lease_limits` cannot serve here: it gets only the last part of a name with slashes.
-        Box::pin(async move {
-            let (issued, max_ttl) = match decode(secret)? {
-                LeaseSecret::Account(account) => (account.issued, account.lowered_max_ttl(outside.data).await?),
-                LeaseSecret::Loan(loan) => (loan.issued, loan.lowered_max_ttl(outside.data).await?),
-            };
-            match max_ttl.filter(|max_ttl| until > issued.plus(*max_ttl)) {
-                Some(max_ttl) => Err(Error::invalid(format!(
-                    "max_ttl was lowered to {} seconds: ask for a shorter increment, or get new credentials",
-                    max_ttl.as_secs()
-                ))),
-                None => Ok(()),
-            }
-        })
+impl Leases for DirectoryAccounts {
+    type Secret = LeaseSecret;
+
+    async fn renew(&self, secret: LeaseSecret, until: UnixTime, outside: ExternalContext<'_>) -> Result<()> {
+        // `limits` cannot serve here: it gets only the last part of a name with slashes.
+        let (issued, max_ttl) = match secret {
+            LeaseSecret::Account(account) => (account.issued, account.lowered_max_ttl(outside.data).await?),
+            LeaseSecret::Loan(loan) => (loan.issued, loan.lowered_max_ttl(outside.data).await?),
+        };
+        match max_ttl.filter(|max_ttl| until > issued.plus(*max_ttl)) {
+            Some(max_ttl) => Err(Error::invalid(format!(
+                "max_ttl was lowered to {} seconds: ask for a shorter increment, or get new credentials",
+                max_ttl.as_secs()
+            ))),
+            None => Ok(()),
+        }
     }
 
-    fn revocation_setting(&self, _secret: &Value) -> Option<String> {
+    async fn revoke(&self, secret: LeaseSecret, _: UnixTime, mut outside: ExternalContext<'_>) -> Result<()> {
+        match secret {
+            LeaseSecret::Account(account) => account.delete(&mut outside).await,
+            LeaseSecret::Loan(lease) => lease.loan.revoke(&mut outside).await,
+        }
+    }
+
+    fn revocation_setting(&self, _: &LeaseSecret) -> Option<String> {
         Some(config::KEY.into())
     }
 
-    fn revoke<'a>(&'a self, secret: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            match decode(secret)? {
-                LeaseSecret::Account(account) => account.delete(&mut outside).await,
-                LeaseSecret::Loan(lease) => lease.loan.revoke(&mut outside).await,
-            }
-        })
+    async fn ended(&self, secret: LeaseSecret, call: Call<'_>) -> Result<()> {
+        if let LeaseSecret::Loan(lease) = secret
+            && lease.loan.is_open(call.txn).await?
+        {
+            call.txn.delete(&loan::storage_key(&lease.loan.account));
+        }
+        Ok(())
     }
+}
 
-    fn ended<'a>(&'a self, secret: &'a Value, call: Call<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            if let LeaseSecret::Loan(lease) = decode(secret)?
-                && lease.loan.is_open(call.txn).await?
-            {
-                call.txn.delete(&loan::storage_key(&lease.loan.account));
-            }
-            Ok(())
-        })
-    }
-
-    fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
+impl Periodic for LdapEngine {
+    fn due<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, Vec<ExternalIntent>> {
         Box::pin(async move {
             let due = static_password::begin_due_rotations::<StaticRole>(call).await?;
             Ok(due.into_iter().map(|rotation| ExternalIntent(json!(Intent::RotateStatic(rotation)))).collect())
         })
     }
 
-    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(static_password::is_idle(call))
-    }
-
-    fn rotates_by_schedule(&self) -> bool {
-        true
-    }
-
-    fn tick_every(&self) -> Duration {
-        timing::ROTATION_MIN
     }
 }
 

@@ -1,5 +1,7 @@
 //! The rules that need no directory. `tests/accounts/` has the tests with OpenLDAP and Samba.
 
+use serde_json::Value;
+
 use super::*;
 use holdfast_backend::logical::Operation;
 use holdfast_backend::testing::TestMount;

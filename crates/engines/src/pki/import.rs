@@ -12,6 +12,7 @@ use super::certificate::{Urls, format_key_id};
 use super::encoded::OriginalDer;
 use super::key_pair::PkiKeyPair;
 use super::{Pki, ROLES, acme, crl, issuers, store};
+use holdfast_backend::import::kinds::{Class, Kind, Shape, Transfer, named, setting_by_hand, single, unserved};
 use holdfast_backend::import::{Draft, ForeignLease, Import, ImportError, ImportResult, Importer, Object, run_now};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
@@ -85,6 +86,62 @@ const UNUSED_TIDY_FIELDS: &[&str] = &[
     "tidy_cmpv2_nonce_store",
     "tidy_cross_cluster_revoked_certs",
     "tidy_revocation_queue",
+];
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        shape: Shape::ById { at: "issuer", labels: &["certificate"], named_at: None },
+        transfer: Transfer::ByHand(
+            "the API gives no private key: import the CA from your own copy, or create a new one",
+        ),
+        optional: &["revocation_signature_algorithm"],
+        ..named("issuers", "issuers")
+    },
+    Kind {
+        shape: Shape::ById { at: "key", labels: &["subject_key_id"], named_at: None },
+        transfer: Transfer::Skip,
+        ..named("keys", "keys")
+    },
+    Kind {
+        shape: Shape::Named { at: "cert" },
+        transfer: Transfer::AllByHand(
+            "issued certificates stay valid, but only the old server knows them: keep its CRL published until they end",
+        ),
+        // Each server may name another of the issuers that have the same subject and key.
+        ignored: &["issuer_id"],
+        optional: &["authority_key_id"],
+        ..named("certs", "certificates")
+    },
+    Kind {
+        defaults: &[
+            ("not_after_bound", "permit"),
+            ("not_before_bound", "permit"),
+            ("serial_number_source", "json-csr"),
+            ("signature_bits", "256"),
+        ],
+        ..named("roles", "roles")
+    },
+    unserved("cel/roles", "roles", "Holdfast has no CEL roles: write it as a plain role"),
+    Kind {
+        class: Class::AcmeBinding,
+        ..unserved("eab", "ACME bindings", "the API gives no key of a binding: create a new one")
+    },
+    single("config/urls"),
+    single("config/cluster"),
+    Kind { transfer: Transfer::Skip, ..single("config/issuers") },
+    Kind { transfer: Transfer::Skip, ..single("config/keys") },
+    Kind { optional: &["max_crl_entries"], ..setting_by_hand("config/crl") },
+    Kind { defaults: &[("max_ttl", "7776000")], ..setting_by_hand("config/acme") },
+    Kind {
+        optional: &[
+            "max_startup_backoff_duration",
+            "min_startup_backoff_duration",
+            "page_size",
+            "revocation_queue_safety_buffer",
+            "revoked_safety_buffer",
+        ],
+        ..setting_by_hand("config/auto-tidy")
+    },
 ];
 
 impl Importer for Pki {

@@ -29,18 +29,20 @@ mod store;
 mod subject;
 mod tidy;
 
-use futures_util::future::BoxFuture;
 use serde_json::Value;
 use x509_cert::request::CertReq;
 
 use self::encoded::{OriginalDer, signed_part};
 use self::role::Role;
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Error, Request, Response, Result};
-use holdfast_backend::policy::aliases::{ObjectNames, PathAlias};
+use holdfast_backend::objects::{ObjectKind, Objects};
+use holdfast_backend::policy::aliases::ObjectNames;
 use holdfast_backend::signature::{is_signed, is_signed_with_sha1};
-use holdfast_backend::{Backend, Call, ExternalContext, MountTxn, fields, json, tools};
+use holdfast_backend::{
+    Backend, BoxResult, Call, Description, ExternalContext, Leases, MountRecovery, MountTxn, Periodic, fields, json,
+    tools,
+};
 
 pub struct Pki;
 
@@ -53,8 +55,28 @@ impl Backend for Pki {
         routes::ENDPOINTS
     }
 
-    fn path_aliases(&self) -> &'static [PathAlias] {
-        routes::PATH_ALIASES
+    fn describe(&self) -> Description<'_> {
+        Description {
+            leases: Some(&Certificates),
+            periodic: Some(self),
+            path_aliases: routes::PATH_ALIASES,
+            // The server's maximum is too short for the certificate of a CA.
+            suggested_max_lease_ttl: Some("87600h"),
+            mount_recovery: MountRecovery::Forced(
+                "a PKI mount loses the certificates and revocations since the snapshot",
+            ),
+            named_records: &[
+                ("certs/", ObjectKind::Certificates, "cert/"),
+                ("revoked/", ObjectKind::Certificates, "certs/revoked"),
+                ("acme/settings", ObjectKind::Settings, "config/acme"),
+                ("acme/", ObjectKind::Credentials, "acme"),
+            ],
+            unnamed_records: &["crls/", "crl-texts/"],
+            split_record: Objects::of_authority,
+            importer: Some(&Pki),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
     }
 
     fn object_names<'a>(
@@ -62,27 +84,31 @@ impl Backend for Pki {
         path: &'a str,
         request: &'a Request,
         txn: &'a mut dyn MountTxn,
-    ) -> BoxFuture<'a, Result<Option<ObjectNames>>> {
+    ) -> BoxResult<'a, Option<ObjectNames>> {
         Box::pin(references::object_names(path, request, txn))
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Pki)
-    }
-
-    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(acme::validate(question, outside))
     }
+}
 
-    fn ended<'a>(&'a self, secret: &'a Value, call: Call<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(store::revoke_leased_certificate(secret, call))
+struct Certificates;
+
+impl Leases for Certificates {
+    type Secret = store::LeasedCertificate;
+
+    async fn ended(&self, secret: store::LeasedCertificate, call: Call<'_>) -> Result<()> {
+        store::revoke_leased_certificate(secret, call).await
     }
+}
 
-    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+impl Periodic for Pki {
+    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(tidy::is_idle(call))
     }
 
-    fn tick<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+    fn tick<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(tidy::run_step(call))
     }
 }

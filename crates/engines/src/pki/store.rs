@@ -1,7 +1,7 @@
 //! Issued certificates and their revocation.
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
 use x509_parser::extensions::GeneralName;
@@ -230,9 +230,15 @@ pub(super) async fn revoke(call: Call<'_>, with_key: bool) -> Result<Response> {
     revoke_stored_certificate(call.txn, &authority, &number, stored, call.now).await
 }
 
+/// The secret of a lease.
+#[derive(Deserialize)]
+pub(super) struct LeasedCertificate {
+    serial_number: String,
+}
+
 /// Revokes the certificate of a lease that ended. Does nothing if the certificate is no longer stored.
-pub(super) async fn revoke_leased_certificate(secret: &Value, call: Call<'_>) -> Result<()> {
-    let number = secret["serial_number"].as_str().unwrap_or_default();
+pub(super) async fn revoke_leased_certificate(secret: LeasedCertificate, call: Call<'_>) -> Result<()> {
+    let number = secret.serial_number.as_str();
     let Some(stored) = get(call.txn, number).await? else { return Ok(()) };
     let authority = Authority::load(call.txn).await?;
     revoke_stored_certificate(call.txn, &authority, number, stored, call.now).await.map(drop)

@@ -5,7 +5,16 @@ use serde_json::{Value, json};
 use super::RabbitMq;
 use super::config::{CONNECTION, LEASE};
 use super::user::LeasedUser;
+use holdfast_backend::import::kinds::{Kind, Transfer, named, single};
 use holdfast_backend::import::{ForeignLease, Import, ImportError, ImportResult, Importer};
+
+pub(super) const KINDS: &[Kind] = &[
+    single("config/lease"),
+    Kind {
+        transfer: Transfer::CopyWithout("the API does not show config/connection: write it, with a user of its own"),
+        ..named("roles", "roles")
+    },
+];
 
 impl Importer for RabbitMq {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

@@ -11,14 +11,16 @@ mod routes;
 mod tests;
 mod user;
 
-use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
 use holdfast_backend::intent::decode;
 use holdfast_backend::logical::Result;
-use holdfast_backend::{Backend, ExternalContext, ExternalResult, MountTxn, RecordWrite, RenewalLimits};
+use holdfast_backend::{
+    Accounts, Backend, BoxResult, Description, ExternalContext, ExternalResult, Leases, MountTxn, RecordWrite,
+    RenewalLimits,
+};
+use holdfast_base::runtime::UnixTime;
 use management::ManagementApi;
 use user::{LeasedUser, NewUser};
 
@@ -33,38 +35,49 @@ impl Backend for RabbitMq {
         routes::ENDPOINTS
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&RabbitMq)
+    fn describe(&self) -> Description<'_> {
+        Description {
+            accounts: Some(&Users),
+            leases: Some(&Users),
+            uses_host: true,
+            importer: Some(&RabbitMq),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(async move { ManagementApi::new(decode(question)?, &outside).verify().await.map(|()| true.into()) })
     }
+}
 
-    fn act<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
-        Box::pin(async move { decode::<NewUser>(intent)?.create(outside).await })
+struct Users;
+
+impl Accounts for Users {
+    type Intent = NewUser;
+
+    async fn act(&self, intent: NewUser, outside: ExternalContext<'_>) -> Result<ExternalResult> {
+        intent.create(outside).await
     }
 
-    fn undo<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
-        Box::pin(async move { decode::<NewUser>(intent)?.user.delete(outside).await.map(|()| Vec::new()) })
+    async fn undo(&self, intent: NewUser, outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
+        intent.user.delete(outside).await.map(|()| Vec::new())
+    }
+}
+
+impl Leases for Users {
+    type Secret = LeasedUser;
+
+    async fn limits(&self, _: &str, txn: &mut dyn MountTxn) -> Result<RenewalLimits> {
+        let lease = config::load_lease(txn).await?.unwrap_or_default();
+        Ok(RenewalLimits { ttl: lease.ttl, max_ttl: lease.max_ttl, ..RenewalLimits::default() })
     }
 
-    fn lease_limits<'a>(&'a self, _name: &'a str, txn: &'a mut dyn MountTxn) -> BoxFuture<'a, Result<RenewalLimits>> {
-        Box::pin(async move {
-            let lease = config::load_lease(txn).await?.unwrap_or_default();
-            Ok(RenewalLimits { ttl: lease.ttl, max_ttl: lease.max_ttl, ..RenewalLimits::default() })
-        })
+    async fn revoke(&self, secret: LeasedUser, _: UnixTime, outside: ExternalContext<'_>) -> Result<()> {
+        secret.delete(outside).await
     }
 
-    fn revocation_setting(&self, _secret: &Value) -> Option<String> {
+    fn revocation_setting(&self, _: &LeasedUser) -> Option<String> {
         Some(config::CONNECTION.into())
-    }
-
-    fn revoke<'a>(&'a self, secret: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { decode::<LeasedUser>(secret)?.delete(outside).await })
-    }
-
-    fn has_periodic_work(&self) -> bool {
-        false
     }
 }

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::authority::{Authority, Issuer};
 use super::{Ssh, certificate, check_name, otp};
+use holdfast_backend::import::kinds::{Class, Kind, Shape, Transfer, named, single};
 use holdfast_backend::import::{
     Draft, ForeignLease, Import, ImportError, ImportResult, Importer, Object, salted_sha256,
 };
@@ -24,6 +25,25 @@ const KNOWN_KEYS: &[&str] = &[
     "otp/",
     "roles/",
     "salt",
+];
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        class: Class::SshCa,
+        transfer: Transfer::ByHand(
+            "the API gives no private key: import the CA from your own copy, or let the hosts trust a new one",
+        ),
+        ignored: &["issuer_id", "issuer_name"],
+        ..single("config/ca")
+    },
+    Kind {
+        shape: Shape::ById { at: "issuer", labels: &["public_key"], named_at: None },
+        class: Class::SshIssuer,
+        transfer: Transfer::Skip,
+        ..named("issuers", "issuers")
+    },
+    Kind { class: Class::SshRole, defaults: &[("issuer_ref", "default")], ..named("roles", "roles") },
+    single("config/zeroaddress"),
 ];
 
 impl Importer for Ssh {

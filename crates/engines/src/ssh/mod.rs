@@ -7,19 +7,21 @@ mod otp;
 mod role;
 mod routes;
 
-use futures_util::future::BoxFuture;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, json};
 
 use self::authority::{Authority, Issuer};
 use self::role::Role;
 use crate::reference::{equivalent_references, split_reference};
 use crate::transit::{KeyKind, KeyVersion};
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
+use holdfast_backend::lease::Presented;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, RawBody, Request, Response, Result};
-use holdfast_backend::policy::aliases::{ObjectNames, PathAlias};
-use holdfast_backend::{Backend, Call, Effect, MountTxn, fields, json};
+use holdfast_backend::objects::{ObjectKind, Objects};
+use holdfast_backend::policy::aliases::ObjectNames;
+use holdfast_backend::{
+    Backend, BoxResult, Call, Description, Effect, Leases, MountTxn, Periodic, Recover, fields, json,
+};
 use holdfast_base::limits;
 use holdfast_base::runtime::Pool;
 
@@ -34,8 +36,18 @@ impl Backend for Ssh {
         routes::ENDPOINTS
     }
 
-    fn path_aliases(&self) -> &'static [PathAlias] {
-        routes::PATH_ALIASES
+    fn describe(&self) -> Description<'_> {
+        Description {
+            leases: Some(&OneTimePasswords),
+            periodic: Some(self),
+            recovery: Some(self),
+            path_aliases: routes::PATH_ALIASES,
+            named_records: &[("otp/", ObjectKind::Credentials, "creds")],
+            split_record: Objects::of_authority,
+            importer: Some(&Ssh),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
     }
 
     fn object_names<'a>(
@@ -43,7 +55,7 @@ impl Backend for Ssh {
         path: &'a str,
         _: &'a Request,
         txn: &'a mut dyn MountTxn,
-    ) -> BoxFuture<'a, Result<Option<ObjectNames>>> {
+    ) -> BoxResult<'a, Option<ObjectNames>> {
         Box::pin(async move {
             let Some((reference, suffix)) = split_reference(path, "issuer") else { return Ok(None) };
             let all = Authority::load(txn).await?;
@@ -51,46 +63,40 @@ impl Backend for Ssh {
             Ok(Some(ObjectNames::new("issuer", names, suffix)))
         })
     }
+}
 
-    fn recover<'a>(&'a self, call: Call<'a>, _: &'a str, snapshot: &'a mut dyn MountTxn) -> BoxFuture<'a, Result<()>> {
-        Box::pin(recover_ca(call, snapshot))
+struct OneTimePasswords;
+
+impl Leases for OneTimePasswords {
+    type Secret = otp::LeasedPassword;
+
+    async fn link(&self, secret: otp::LeasedPassword, id: &str, txn: &mut dyn MountTxn) -> Result<()> {
+        otp::link_lease(secret, id, txn).await
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Ssh)
+    async fn presented(&self, path: &str, request: &Request, txn: &mut dyn MountTxn) -> Result<Presented> {
+        if path.starts_with("verify") { otp::presented_lease(request, txn).await } else { Ok(None) }
     }
 
-    fn link_lease<'a>(
-        &'a self,
-        secret: &'a Value,
-        id: &'a str,
-        txn: &'a mut dyn MountTxn,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(otp::link_lease(secret, id, txn))
-    }
-
-    fn presented_lease<'a>(
-        &'a self,
-        path: &'a str,
-        request: &'a Request,
-        txn: &'a mut dyn MountTxn,
-    ) -> BoxFuture<'a, Result<Option<(String, Error)>>> {
-        Box::pin(
-            async move { if path.starts_with("verify") { otp::presented_lease(request, txn).await } else { Ok(None) } },
-        )
-    }
-
-    fn ended<'a>(&'a self, secret: &'a Value, call: Call<'a>) -> BoxFuture<'a, Result<()>> {
+    async fn ended(&self, secret: otp::LeasedPassword, call: Call<'_>) -> Result<()> {
         otp::revoke(secret, call.txn);
-        Box::pin(std::future::ready(Ok(())))
+        Ok(())
     }
+}
 
-    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+impl Periodic for Ssh {
+    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(otp::is_idle(call))
     }
 
-    fn tick<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+    fn tick<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(otp::tidy(call))
+    }
+}
+
+impl Recover for Ssh {
+    fn recover<'a>(&'a self, call: Call<'a>, _: &'a str, snapshot: &'a mut dyn MountTxn) -> BoxResult<'a> {
+        Box::pin(recover_ca(call, snapshot))
     }
 }
 

@@ -58,13 +58,20 @@ pub(super) async fn create(call: Call<'_>, name: &str) -> Result<(Response, NewL
     Ok((Response::data(shown), lease))
 }
 
-/// Returns the data that the lease of a password keeps.
-pub(super) fn lease_secret(password: &str) -> Value {
-    json!({ LEASED: hash(password) })
+/// The secret of a lease.
+#[derive(Serialize, Deserialize)]
+pub(super) struct LeasedPassword {
+    /// The hash of the password.
+    otp: String,
 }
 
-pub(super) async fn link_lease(secret: &Value, id: &str, txn: &mut dyn MountTxn) -> Result<()> {
-    let key = format!("{PASSWORDS}{}", secret[LEASED].as_str().unwrap_or_default());
+/// Returns the data that the lease of a password keeps.
+pub(super) fn lease_secret(password: &str) -> Value {
+    json!(LeasedPassword { otp: hash(password) })
+}
+
+pub(super) async fn link_lease(secret: LeasedPassword, id: &str, txn: &mut dyn MountTxn) -> Result<()> {
+    let key = format!("{PASSWORDS}{}", secret.otp);
     if let Some(password) = json::get::<Password>(txn, &key).await? {
         json::put(txn, &key, &Password { lease: Some(id.into()), ..password });
     }
@@ -81,10 +88,8 @@ fn not_found() -> Error {
 }
 
 /// Deletes the password of a lease that ended. Does nothing if the password was used.
-pub(super) fn revoke(secret: &Value, txn: &mut dyn MountTxn) {
-    if let Some(hash) = secret[LEASED].as_str() {
-        txn.delete(&format!("{PASSWORDS}{hash}"));
-    }
+pub(super) fn revoke(secret: LeasedPassword, txn: &mut dyn MountTxn) {
+    txn.delete(&format!("{PASSWORDS}{}", secret.otp));
 }
 
 /// Returns the roles that create passwords for all hosts, regardless of their address ranges.
@@ -199,6 +204,4 @@ fn hash(password: &str) -> String {
 
 const PASSWORDS: &str = "otp/";
 pub(super) const FOR_ALL: &str = "config/zeroaddress";
-/// Field of the lease's data with the hash of the password.
-const LEASED: &str = "otp";
 const CURSOR: &str = "otp";

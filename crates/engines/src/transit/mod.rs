@@ -20,14 +20,12 @@ mod snapshot_import;
 mod version;
 mod versioned_text;
 
-use futures_util::future::BoxFuture;
-
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Request, Response, Result, pattern};
-use holdfast_backend::policy::aliases::{ObjectNames, PathAlias};
-use holdfast_backend::tools;
-use holdfast_backend::{Backend, Call, MountTxn};
+use holdfast_backend::objects::{ObjectKind, Objects};
+use holdfast_backend::policy::aliases::ObjectNames;
+use holdfast_backend::{Backend, BoxResult, Call, MountTxn};
+use holdfast_backend::{Description, MountRecovery, Periodic, tools};
 
 pub(crate) use certificates::signing_key_pair;
 pub use export::wrap_key;
@@ -37,6 +35,30 @@ pub(crate) use version::{KeyVersion, encode_ecdsa_private, encode_pem, read_pem}
 pub struct Transit;
 
 impl Backend for Transit {
+    fn about(&self) -> &'static str {
+        "Encryption, signatures and HMACs as a service: keys stay in the server, texts are not stored."
+    }
+
+    fn endpoints(&self) -> &'static [Endpoint] {
+        routes::ENDPOINTS
+    }
+
+    fn describe(&self) -> Description<'_> {
+        Description {
+            periodic: Some(self),
+            rotates_by_schedule: true,
+            path_aliases: routes::PATH_ALIASES,
+            mount_recovery: MountRecovery::Warned(
+                "a transit mount lacks the key versions since the snapshot, and accepts versions that were retired",
+            ),
+            named_records: &[("wrapping-key", ObjectKind::KeyVersions, "wrapping_key")],
+            split_record: Objects::of_key,
+            importer: Some(&Transit),
+            migrated_objects: snapshot_import::KINDS,
+            ..Description::PLAIN
+        }
+    }
+
     fn find(&self, path: &str) -> Option<&'static Endpoint> {
         let (endpoint, params) = Endpoint::find(routes::ENDPOINTS.iter(), path)?;
         // Paths with an invalid key name do not exist.
@@ -46,41 +68,23 @@ impl Backend for Transit {
         named.all(|(name, value)| !is_key(name) || key::is_valid_name(value)).then_some(endpoint)
     }
 
-    fn about(&self) -> &'static str {
-        "Encryption, signatures and HMACs as a service: keys stay in the server, texts are not stored."
-    }
-
-    fn endpoints(&self) -> &'static [Endpoint] {
-        routes::ENDPOINTS
-    }
-
-    fn path_aliases(&self) -> &'static [PathAlias] {
-        routes::PATH_ALIASES
-    }
-
     fn object_names<'a>(
         &'a self,
         path: &'a str,
         request: &'a Request,
         _: &'a mut dyn MountTxn,
-    ) -> BoxFuture<'a, Result<Option<ObjectNames>>> {
+    ) -> BoxResult<'a, Option<ObjectNames>> {
         let name = (path == "restore").then(|| backup::restored_name(request)).flatten();
         Box::pin(std::future::ready(Ok(name.map(|name| ObjectNames::new("restore", vec![name], "")))))
     }
+}
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Transit)
-    }
-
-    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+impl Periodic for Transit {
+    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(keys::is_idle(call))
     }
 
-    fn rotates_by_schedule(&self) -> bool {
-        true
-    }
-
-    fn tick<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+    fn tick<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(keys::rotate_if_due(call))
     }
 }

@@ -6,6 +6,7 @@ use super::Transit;
 use super::backup::{decode_backup, decode_backup_info};
 use super::import::WRAPPING_KEY;
 use super::key::{Key, is_valid_name};
+use holdfast_backend::import::kinds::{Class, Kind, Transfer, named, single};
 use holdfast_backend::import::{Draft, Import, ImportError, ImportResult, Importer, Object};
 
 /// Name of the key with which clients encrypt the keys that they import.
@@ -39,6 +40,18 @@ const KEY_FIELDS: &[&str] = &[
     "restore_info",
     "soft_deleted",
     "type",
+];
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        class: Class::TransitKey,
+        transfer: Transfer::ByHand(
+            "move the key with backup/ and restore/ before a client encrypts, or decrypt its data on the old server",
+        ),
+        ignored: &["backup_info", "restore_info"],
+        ..named("keys", "keys")
+    },
+    single("config/keys"),
 ];
 
 impl Importer for Transit {

@@ -4,7 +4,10 @@ use serde_json::Value;
 
 use super::{DATA, Kv1};
 use holdfast_backend::fields;
+use holdfast_backend::import::kinds::{Class, Kind, named};
 use holdfast_backend::import::{Import, ImportResult, Importer, Object};
+
+pub(super) const KINDS: &[Kind] = &[Kind { class: Class::Kv1, ..named("", "secrets") }];
 
 impl Importer for Kv1 {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

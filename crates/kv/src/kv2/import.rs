@@ -10,7 +10,19 @@ use super::record::{self, Config, Metadata, Version};
 use super::{Kv2, upgrade};
 use crate::kv1;
 use holdfast_backend::fields;
+use holdfast_backend::import::kinds::{Class, Kind, named, single};
 use holdfast_backend::import::{Draft, Import, ImportError, ImportResult, Importer, Timestamp, salted_sha256};
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        class: Class::Kv2,
+        ignored: &["current_metadata_version"],
+        assigned: &["created_by", "deleted_by", "last_updated_by", "oldest_version"],
+        ..named("metadata", "secrets")
+    },
+    // It comes after the secrets, because it would give each copied version a new time of deletion.
+    single("config"),
+];
 
 impl Importer for Kv2 {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

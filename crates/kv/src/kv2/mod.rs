@@ -16,13 +16,10 @@ mod versions;
 pub use metadata::load_custom_metadata;
 pub use record::METADATA;
 
-use futures_util::future::BoxFuture;
-
+use crate::kv1::Kv1;
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Operation, Response, Result};
-use holdfast_backend::policy::aliases::PathAlias;
-use holdfast_backend::{Backend, Call, MountTxn};
+use holdfast_backend::{Backend, BoxResult, Call, Description, MountTxn, Recover};
 use record::Config;
 
 pub struct Kv2;
@@ -37,33 +34,29 @@ impl Backend for Kv2 {
         routes::ENDPOINTS
     }
 
-    fn path_aliases(&self) -> &'static [PathAlias] {
-        routes::PATH_ALIASES
-    }
-
-    fn recover<'a>(
-        &'a self,
-        call: Call<'a>,
-        source: &'a str,
-        snapshot: &'a mut dyn MountTxn,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(data::recover(call, source, snapshot))
-    }
-
-    fn has_live_object<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(data::has_readable_version(call))
-    }
-
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Kv2)
+    fn describe(&self) -> Description<'_> {
+        Description {
+            recovery: Some(self),
+            path_aliases: routes::PATH_ALIASES,
+            snapshot_advice: Some("KV version 2 has its secrets below data/, and lists them below metadata/"),
+            importer: Some(&Kv2),
+            migrated_objects: import::KINDS,
+            ..Kv1.describe()
+        }
     }
 
     fn unknown_path(&self, path: &str, operation: Operation) -> Result<Response> {
         Ok(unknown_path_response(path, operation))
     }
+}
 
-    fn has_periodic_work(&self) -> bool {
-        false
+impl Recover for Kv2 {
+    fn recover<'a>(&'a self, call: Call<'a>, source: &'a str, snapshot: &'a mut dyn MountTxn) -> BoxResult<'a> {
+        Box::pin(data::recover(call, source, snapshot))
+    }
+
+    fn has_live_object<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
+        Box::pin(data::has_readable_version(call))
     }
 }
 

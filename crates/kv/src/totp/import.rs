@@ -1,10 +1,16 @@
 //! Imports the keys of a TOTP mount from Vault or OpenBao.
 
 use super::Totp;
+use holdfast_backend::import::kinds::{Kind, Transfer, named};
 use holdfast_backend::import::{Import, ImportError, ImportResult, Importer};
 
 /// The hash algorithms, by their stored numbers.
 const ALGORITHMS: [&str; 3] = ["SHA1", "SHA256", "SHA512"];
+
+pub(super) const KINDS: &[Kind] = &[Kind {
+    transfer: Transfer::ByHand("the API gives no seed: create the key again, and enroll its user"),
+    ..named("keys", "keys")
+}];
 
 impl Importer for Totp {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

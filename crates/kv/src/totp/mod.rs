@@ -9,22 +9,17 @@ use serde_json::{Value, json};
 use self::key::{Algorithm, Key, OtpauthUrl, decode_base32};
 use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::fields::{self, AFTER, KEYS as NAMES, LIMIT};
-use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Request, Response, Result};
-use holdfast_backend::{Backend, Call, json};
+use holdfast_backend::objects::Objects;
+use holdfast_backend::{Backend, Call, Description, MountRecovery, json};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
 
 pub struct Totp;
 
 impl Backend for Totp {
-    fn find(&self, path: &str) -> Option<&'static Endpoint> {
-        let (endpoint, params) = Endpoint::find(ENDPOINTS.iter(), path)?;
-        params.iter().all(|name| is_valid_name(name)).then_some(endpoint)
-    }
-
     fn about(&self) -> &'static str {
         "Creates and checks time-based one-time passwords (TOTP)."
     }
@@ -33,12 +28,19 @@ impl Backend for Totp {
         ENDPOINTS
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Totp)
+    fn describe(&self) -> Description<'_> {
+        Description {
+            mount_recovery: MountRecovery::Allowed,
+            split_record: Objects::of_key,
+            importer: Some(&Totp),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
     }
 
-    fn has_periodic_work(&self) -> bool {
-        false
+    fn find(&self, path: &str) -> Option<&'static Endpoint> {
+        let (endpoint, params) = Endpoint::find(ENDPOINTS.iter(), path)?;
+        params.iter().all(|name| is_valid_name(name)).then_some(endpoint)
     }
 }
 

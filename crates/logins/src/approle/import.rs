@@ -9,6 +9,7 @@ use super::secret_id::{SecretId, SecretIdLocation};
 use super::{AppRole, key};
 use crate::roles;
 use holdfast_backend::MountTxn;
+use holdfast_backend::import::kinds::{Class, Kind, Transfer, login_objects};
 use holdfast_backend::import::{
     Draft, ForeignLogin, Import, ImportError, ImportResult, Importer, Object, salted_hmac, salted_sha256,
 };
@@ -28,6 +29,14 @@ const SECRET_ID_FIELDS: &[&str] = &[
     "cidr_list",
     "token_cidr_list",
 ];
+
+pub(super) const KINDS: &[Kind] = &[Kind {
+    class: Class::AppRole,
+    transfer: Transfer::CopyWithout(
+        "the API gives no secret ids: create new ones, or write those that you know to custom-secret-id",
+    ),
+    ..login_objects("role", "roles")
+}];
 
 impl Importer for AppRole {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

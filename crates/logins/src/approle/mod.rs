@@ -9,16 +9,14 @@ mod secret_id;
 
 use std::collections::BTreeMap;
 
-use futures_util::future::BoxFuture;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
 use crate::roles;
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
-use holdfast_backend::policy::aliases::PathAlias;
-use holdfast_backend::{Backend, Call, MountTxn, RenewalLimits};
+use holdfast_backend::objects::{ObjectKind, Objects};
+use holdfast_backend::{Backend, BoxResult, Call, Description, Logins, MountTxn, Periodic, RenewalLimits};
 use holdfast_base::runtime::Entropy;
 use role::Role;
 
@@ -71,11 +69,6 @@ impl Salt {
 }
 
 impl Backend for AppRole {
-    /// `secret_id_bound_cidrs` limits the logins.
-    fn allows_login_for_other_hosts(&self) -> bool {
-        true
-    }
-
     fn about(&self) -> &'static str {
         "Logs programs in by the id of a role and a secret id."
     }
@@ -84,15 +77,31 @@ impl Backend for AppRole {
         routes::ENDPOINTS
     }
 
-    fn path_aliases(&self) -> &'static [PathAlias] {
-        routes::PATH_ALIASES
+    fn describe(&self) -> Description<'_> {
+        Description {
+            logins: Some(self),
+            periodic: Some(self),
+            path_aliases: routes::PATH_ALIASES,
+            // `secret_id_bound_cidrs` limits the logins.
+            allows_login_for_other_hosts: true,
+            has_roles: true,
+            locks_out_users: true,
+            unnamed_records: &["accessor/", "ends/", "removed/", "role-id/", "salt"],
+            split_record: |record| {
+                let uuid = record.below("secret-id")?.split('/').next()?;
+                let role = record.role_names.get(uuid).map_or(uuid, String::as_str);
+                let name = format!("{}role/{role}/secret-id", record.mount);
+                Some(Objects::of(ObjectKind::Credentials, name, record.plain))
+            },
+            importer: Some(&AppRole),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
     }
+}
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&AppRole)
-    }
-
-    fn role_of_login<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Option<String>>> {
+impl Logins for AppRole {
+    fn role_of_login<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, Option<String>> {
         Box::pin(async move {
             let (Some(salt), Some(id)) = (Salt::get(call.txn).await?, call.request.text("role_id")?) else {
                 return Ok(None);
@@ -102,19 +111,17 @@ impl Backend for AppRole {
         })
     }
 
-    fn renew_login<'a>(
-        &'a self,
-        call: Call<'a>,
-        remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<RenewalLimits>> {
+    fn renew<'a>(&'a self, call: Call<'a>, remembered: &'a BTreeMap<String, String>) -> BoxResult<'a, RenewalLimits> {
         Box::pin(roles::renew_login::<Role>(call, remembered, "role_name"))
     }
+}
 
-    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+impl Periodic for AppRole {
+    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(secret_id::is_idle(call))
     }
 
-    fn tick<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+    fn tick<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(secret_id::delete_expired(call))
     }
 }

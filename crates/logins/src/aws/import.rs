@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::Aws;
 use super::role::Role;
 use crate::roles;
+use holdfast_backend::import::kinds::{Kind, Shape, Transfer, login_objects, named, setting_by_hand, single};
 use holdfast_backend::import::{Draft, ForeignLogin, Import, ImportError, ImportResult, Importer, Object};
 
 const ROLE_NAMES: &[(&str, &str)] = &[
@@ -21,6 +22,26 @@ const ROLE_NAMES: &[(&str, &str)] = &[
     ("bound_vpc_id_list", "bound_vpc_id"),
 ];
 const UNIQUE_IDS: &str = "bound_iam_principal_id_list";
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        transfer: Transfer::CopyUnless {
+            field: "access_key",
+            advice: "the API gives no secret_key: write this setting",
+        },
+        restricts: true,
+        defaults: &[("max_retries", "-1")],
+        ..single("config/client")
+    },
+    Kind { restricts: true, ..setting_by_hand("config/identity") },
+    named("config/sts", "settings"),
+    Kind {
+        shape: Shape::Named { at: "role" },
+        assigned: &["role_id"],
+        derived: &["bound_iam_principal_id"],
+        ..login_objects("roles", "roles")
+    },
+];
 
 impl Importer for Aws {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

@@ -15,16 +15,13 @@ mod signed_request;
 
 use std::collections::BTreeMap;
 
-use futures_util::future::BoxFuture;
 use serde_json::Value;
 
-use crate::{roles, root_rotation};
+use crate::roles;
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
-use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::policy::aliases::PathAlias;
+use holdfast_backend::logical::Error;
 use holdfast_backend::rotation::root_key;
-use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
+use holdfast_backend::{Backend, BoxResult, Call, Description, ExternalContext, Logins, RenewalLimits};
 use role::{Caller, Role};
 
 pub struct Aws;
@@ -38,15 +35,18 @@ impl Backend for Aws {
         routes::ENDPOINTS
     }
 
-    fn path_aliases(&self) -> &'static [PathAlias] {
-        routes::PATH_ALIASES
+    fn describe(&self) -> Description<'_> {
+        Description {
+            logins: Some(self),
+            path_aliases: routes::PATH_ALIASES,
+            has_roles: true,
+            importer: Some(&Aws),
+            migrated_objects: import::KINDS,
+            ..root_key::describe::<config::Config>()
+        }
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Aws)
-    }
-
-    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(async move {
             match question.get(role::RESOLVE) {
                 Some(arns) => iam::fetch_unique_ids(arns, outside).await,
@@ -55,14 +55,10 @@ impl Backend for Aws {
             }
         })
     }
+}
 
-    root_rotation::backend_methods!(config::Config);
-
-    fn renew_login<'a>(
-        &'a self,
-        call: Call<'a>,
-        remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<RenewalLimits>> {
+impl Logins for Aws {
+    fn renew<'a>(&'a self, call: Call<'a>, remembered: &'a BTreeMap<String, String>) -> BoxResult<'a, RenewalLimits> {
         Box::pin(async move {
             let of = |name: &str| remembered.get(name).map(String::as_str).unwrap_or_default();
             let role: Role = roles::load_for_renewal(call.txn, remembered, "role").await?;

@@ -6,6 +6,7 @@ use super::Azure;
 use super::config::{self, Config};
 use super::role::NO_IDENTITIES;
 use crate::cloud_api::without_enterprise_settings;
+use holdfast_backend::import::kinds::{Kind, Transfer, login_objects, single};
 use holdfast_backend::import::{Draft, ForeignLogin, Import, ImportResult, Importer, Object};
 
 /// The old server's record of its last rotation.
@@ -16,6 +17,21 @@ const ROTATION: &[&str] = &[
     "new_client_secret_expiration_date",
     "new_client_secret_key_id",
     "root_password_expiration_date",
+];
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        transfer: Transfer::CopyUnless {
+            field: "client_id",
+            advice: "the API gives no client_secret: write this setting",
+        },
+        restricts: true,
+        ignored: &["root_password_expiration_date"],
+        // The API returns the delays in another unit than it takes.
+        derived: &["max_retry_delay", "retry_delay"],
+        ..single("config")
+    },
+    login_objects("role", "roles"),
 ];
 
 impl Importer for Azure {

@@ -12,15 +12,12 @@ mod routes;
 
 use std::collections::BTreeMap;
 
-use futures_util::future::BoxFuture;
 use serde_json::Value;
 
-use crate::{roles, root_rotation};
+use crate::roles;
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
-use holdfast_backend::logical::Result;
 use holdfast_backend::rotation::root_key;
-use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
+use holdfast_backend::{Backend, BoxResult, Call, Description, ExternalContext, Logins, RenewalLimits};
 
 pub struct Azure;
 
@@ -33,24 +30,26 @@ impl Backend for Azure {
         routes::ENDPOINTS
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Azure)
+    fn describe(&self) -> Description<'_> {
+        Description {
+            logins: Some(self),
+            has_roles: true,
+            importer: Some(&Azure),
+            migrated_objects: import::KINDS,
+            ..root_key::describe::<config::Config>()
+        }
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         match question == root_key::LIST_KEYS {
             true => Box::pin(rotation::list_key_ids(outside)),
             false => Box::pin(api::answer(question, outside)),
         }
     }
+}
 
-    root_rotation::backend_methods!(config::Config);
-
-    fn renew_login<'a>(
-        &'a self,
-        call: Call<'a>,
-        remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<RenewalLimits>> {
+impl Logins for Azure {
+    fn renew<'a>(&'a self, call: Call<'a>, remembered: &'a BTreeMap<String, String>) -> BoxResult<'a, RenewalLimits> {
         Box::pin(roles::renew_login::<role::Role>(call, remembered, "role"))
     }
 }

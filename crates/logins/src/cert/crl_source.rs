@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::crl::{self, ReceivedCrl};
 use super::crl_store::{self, CrlSet, LISTS_MAX};
@@ -85,24 +85,31 @@ pub(super) async fn due_fetches(call: Call<'_>) -> Result<Vec<ExternalIntent>> {
     Ok(due)
 }
 
+/// The intent to fetch a list.
+#[derive(Deserialize)]
+pub(super) struct Fetch {
+    list: String,
+    url: String,
+    id: String,
+}
+
 /// Fetches the list of an intent. A failure is only logged, since another intent follows: with an error, this one would be
 /// repeated, and a mount with intents cannot be disabled.
-pub(super) async fn fetch(intent: &Value, mut outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
-    let text = |name: &str| intent[name].as_str().unwrap_or_default();
-    let list = match crl::download(text("url"), &mut outside).await {
+pub(super) async fn fetch(intent: Fetch, mut outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
+    let list = match crl::download(&intent.url, &mut outside).await {
         Ok(bytes) => ReceivedCrl::parse(bytes, &outside.runtime.offload).await,
         Err(error) => Err(error),
     };
-    let name = format!("{FETCHED}/{}", text("list"));
+    let name = format!("{FETCHED}/{}", intent.list);
     match list.and_then(|list| outside.kept.reserve(&name, list.memory_bytes()).map(|()| list)) {
         Ok(list) => {
             let fetched = outside.kept.get_or_default::<FetchedCrls>(FETCHED);
             let mut fetched = fetched.lock();
-            fetched.insert(text("list").to_string(), (text("id").to_string(), list));
+            fetched.insert(intent.list, (intent.id, list));
         }
         Err(error) => tracing::warn!(
             mount = outside.mount,
-            list = text("list"),
+            list = intent.list,
             %error,
             "cannot fetch the revocation list again, will retry: certificates that the CA has revoked since the last \
              fetch can still log in"

@@ -13,6 +13,7 @@ use x509_parser::num_bigint::BigUint;
 use super::crl_store::LISTS_MAX;
 use super::login::ROLE;
 use super::{Cert, crl_source, crl_store};
+use holdfast_backend::import::kinds::{Class, Kind, Transfer, login_objects, named, single};
 use holdfast_backend::import::{Draft, ForeignLogin, Import, ImportError, ImportResult, Importer, Object};
 use holdfast_backend::logical::Request;
 use holdfast_backend::signature::ED25519;
@@ -43,6 +44,17 @@ const CERTIFICATE_ID: [&str; 4] = ["serial_number", "authority_key_id", "subject
 
 /// Longest serial number, in decimal digits. RFC 5280 allows 20 bytes, which are 49 digits.
 const SERIAL_DIGITS_MAX: usize = 100;
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind { restricts: true, ignored: &["ocsp_cache_size", "role_cache_size"], ..single("config") },
+    Kind {
+        class: Class::Crl,
+        transfer: Transfer::ByHand("the API gives only the serial numbers of a CRL: write it again"),
+        restricts: true,
+        ..named("crls", "CRLs")
+    },
+    Kind { defaults: &[("ocsp_max_retries", "4")], ..login_objects("certs", "roles") },
+];
 
 impl Importer for Cert {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

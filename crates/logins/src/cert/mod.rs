@@ -16,13 +16,15 @@ mod trust;
 
 use std::collections::BTreeMap;
 
-use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
-use holdfast_backend::logical::Result;
-use holdfast_backend::{Backend, Call, ExternalContext, ExternalIntent, RecordWrite, RenewalLimits};
+use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::objects::ObjectKind;
+use holdfast_backend::{
+    Accounts, Backend, BoxResult, Call, Description, ExternalContext, ExternalIntent, ExternalResult, Logins, Periodic,
+    RecordWrite, RenewalLimits,
+};
 
 pub struct Cert;
 
@@ -35,11 +37,21 @@ impl Backend for Cert {
         routes::ENDPOINTS
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Cert)
+    fn describe(&self) -> Description<'_> {
+        Description {
+            accounts: Some(&CrlFetches),
+            logins: Some(self),
+            periodic: Some(self),
+            has_roles: true,
+            named_records: &[("cert/", ObjectKind::Roles, "certs/"), ("crl/", ObjectKind::Certificates, "crls/")],
+            unnamed_records: &["crl-part/", "crl-version", "crl-fetched/"],
+            importer: Some(&Cert),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(async move {
             match question.get("ocsp") {
                 Some(_) => ocsp::query_responders(question, outside).await,
@@ -47,32 +59,42 @@ impl Backend for Cert {
             }
         })
     }
+}
 
-    fn role_of_login<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Option<String>>> {
+struct CrlFetches;
+
+impl Accounts for CrlFetches {
+    type Intent = crl_source::Fetch;
+
+    async fn act(&self, _: crl_source::Fetch, _: ExternalContext<'_>) -> Result<ExternalResult> {
+        Err(Error::Internal("only the periodic work has this intent".into()))
+    }
+
+    async fn undo(&self, intent: crl_source::Fetch, outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
+        crl_source::fetch(intent, outside).await
+    }
+}
+
+impl Logins for Cert {
+    fn role_of_login<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, Option<String>> {
         Box::pin(std::future::ready(call.request.text("name")))
     }
 
-    fn renew_login<'a>(
-        &'a self,
-        call: Call<'a>,
-        remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<RenewalLimits>> {
+    fn renew<'a>(&'a self, call: Call<'a>, remembered: &'a BTreeMap<String, String>) -> BoxResult<'a, RenewalLimits> {
         Box::pin(login::renew(call, remembered))
     }
+}
 
-    fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
+impl Periodic for Cert {
+    fn due<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, Vec<ExternalIntent>> {
         Box::pin(crl_source::due_fetches(call))
     }
 
-    fn undo<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
-        Box::pin(crl_source::fetch(intent, outside))
-    }
-
-    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(crl_source::is_idle(call))
     }
 
-    fn tick<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+    fn tick<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(crl_source::store_fetched_crl(call))
     }
 }

@@ -9,7 +9,20 @@ use super::role::{self, Role};
 use super::{Gcp, config, login};
 use crate::cloud_api::without_enterprise_settings;
 use crate::roles;
+use holdfast_backend::import::kinds::{Kind, Transfer, login_objects, single};
 use holdfast_backend::import::{Draft, ForeignLogin, Import, ImportResult, Importer, Object};
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        transfer: Transfer::CopyUnless {
+            field: "client_email",
+            advice: "the API gives no credentials: write this setting",
+        },
+        restricts: true,
+        ..single("config")
+    },
+    Kind { assigned: &["role_id"], ..login_objects("role", "roles") },
+];
 
 impl Importer for Gcp {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

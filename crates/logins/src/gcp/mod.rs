@@ -11,16 +11,11 @@ mod routes;
 
 use std::collections::BTreeMap;
 
-use futures_util::future::BoxFuture;
 use serde_json::Value;
 
-use crate::root_rotation;
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
-use holdfast_backend::logical::Result;
-use holdfast_backend::policy::aliases::PathAlias;
 use holdfast_backend::rotation::root_key;
-use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
+use holdfast_backend::{Backend, BoxResult, Call, Description, ExternalContext, Logins, RenewalLimits};
 
 pub struct Gcp;
 
@@ -33,28 +28,27 @@ impl Backend for Gcp {
         routes::ENDPOINTS
     }
 
-    fn path_aliases(&self) -> &'static [PathAlias] {
-        routes::PATH_ALIASES
+    fn describe(&self) -> Description<'_> {
+        Description {
+            logins: Some(self),
+            path_aliases: routes::PATH_ALIASES,
+            has_roles: true,
+            importer: Some(&Gcp),
+            migrated_objects: import::KINDS,
+            ..root_key::describe::<config::Config>()
+        }
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Gcp)
-    }
-
-    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         match question == root_key::LIST_KEYS {
             true => Box::pin(root_key::list_key_ids::<config::Config>(outside)),
             false => Box::pin(api::answer(question, outside)),
         }
     }
+}
 
-    root_rotation::backend_methods!(config::Config);
-
-    fn renew_login<'a>(
-        &'a self,
-        call: Call<'a>,
-        remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<RenewalLimits>> {
+impl Logins for Gcp {
+    fn renew<'a>(&'a self, call: Call<'a>, remembered: &'a BTreeMap<String, String>) -> BoxResult<'a, RenewalLimits> {
         Box::pin(login::renew(call, remembered))
     }
 }

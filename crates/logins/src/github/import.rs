@@ -3,7 +3,15 @@
 use std::collections::BTreeMap;
 
 use super::{GitHub, login};
+use holdfast_backend::import::kinds::{Class, Kind, Stage, named, single};
 use holdfast_backend::import::{ForeignLogin, Import, ImportResult, Importer, Object};
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind { class: Class::GitHubMapping, restricts: true, ..named("map/teams", "teams") },
+    Kind { class: Class::GitHubMapping, restricts: true, ..named("map/users", "users") },
+    // With this setting, every member of the organization can log in.
+    Kind { stage: Stage::Logins, ..single("config") },
+];
 
 impl Importer for GitHub {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

@@ -9,13 +9,11 @@ mod routes;
 
 use std::collections::BTreeMap;
 
-use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
-use holdfast_backend::logical::Result;
-use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
+use holdfast_backend::objects::ObjectKind;
+use holdfast_backend::{Backend, BoxResult, Call, Description, ExternalContext, Logins, RenewalLimits};
 
 pub struct GitHub;
 
@@ -28,27 +26,28 @@ impl Backend for GitHub {
         routes::ENDPOINTS
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&GitHub)
+    fn describe(&self) -> Description<'_> {
+        Description {
+            logins: Some(self),
+            uses_host: true,
+            named_records: &[("teams/", ObjectKind::Groups, "map/teams/"), ("users/", ObjectKind::Users, "map/users/")],
+            importer: Some(&GitHub),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(api::answer(question, outside))
     }
+}
 
-    fn role_of_login<'a>(&'a self, _: Call<'a>) -> BoxFuture<'a, Result<Option<String>>> {
+impl Logins for GitHub {
+    fn role_of_login<'a>(&'a self, _: Call<'a>) -> BoxResult<'a, Option<String>> {
         Box::pin(std::future::ready(Ok(None)))
     }
 
-    fn renew_login<'a>(
-        &'a self,
-        call: Call<'a>,
-        remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<RenewalLimits>> {
+    fn renew<'a>(&'a self, call: Call<'a>, remembered: &'a BTreeMap<String, String>) -> BoxResult<'a, RenewalLimits> {
         Box::pin(login::renew(call, remembered))
-    }
-
-    fn has_periodic_work(&self) -> bool {
-        false
     }
 }

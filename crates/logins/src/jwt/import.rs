@@ -3,7 +3,21 @@
 use std::collections::BTreeMap;
 
 use super::Jwt;
+use holdfast_backend::import::kinds::{Kind, Transfer, login_objects, single, unserved};
 use holdfast_backend::import::{ForeignLogin, Import, ImportResult, Importer};
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        transfer: Transfer::CopyUnless {
+            field: "oidc_client_id",
+            advice: "the API gives no oidc_client_secret: write this setting",
+        },
+        ignored: &["status"],
+        ..single("config")
+    },
+    Kind { defaults: &[("callback_mode", "client")], ..login_objects("role", "roles") },
+    unserved("cel/role", "roles", "Holdfast has no CEL roles: write it as a plain role"),
+];
 
 impl Importer for Jwt {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

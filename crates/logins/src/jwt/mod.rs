@@ -14,14 +14,12 @@ mod workspace;
 
 use std::collections::BTreeMap;
 
-use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::roles;
 use holdfast_backend::endpoint::Endpoint;
-use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
-use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
+use holdfast_backend::{Backend, BoxResult, Call, Description, ExternalContext, Logins, RenewalLimits};
 pub(crate) use keys::{fetch_json, is_outage};
 use role::Role;
 
@@ -57,11 +55,19 @@ impl Backend for Jwt {
         routes::ENDPOINTS
     }
 
-    fn importer(&self) -> Option<&'static dyn Importer> {
-        Some(&Jwt)
+    fn describe(&self) -> Description<'_> {
+        Description {
+            logins: Some(self),
+            has_roles: true,
+            groups_ignore_case: true,
+            uses_host: true,
+            importer: Some(&Jwt),
+            migrated_objects: import::KINDS,
+            ..Description::PLAIN
+        }
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(async move {
             match question.get("provider") {
                 Some(_) => browser::query_provider(question, outside).await,
@@ -69,17 +75,11 @@ impl Backend for Jwt {
             }
         })
     }
+}
 
-    fn renew_login<'a>(
-        &'a self,
-        call: Call<'a>,
-        remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<RenewalLimits>> {
+impl Logins for Jwt {
+    fn renew<'a>(&'a self, call: Call<'a>, remembered: &'a BTreeMap<String, String>) -> BoxResult<'a, RenewalLimits> {
         Box::pin(roles::renew_login::<Role>(call, remembered, "role"))
-    }
-
-    fn has_periodic_work(&self) -> bool {
-        false
     }
 }
 

@@ -3,10 +3,24 @@
 use std::collections::BTreeMap;
 
 use super::Kubernetes;
+use holdfast_backend::import::kinds::{Class, Kind, Transfer, login_objects, single};
 use holdfast_backend::import::{ForeignLogin, Import, ImportResult, Importer};
 
 /// The issuer that the old server may require if it checks issuers and the configuration names none.
 const DEFAULT_ISSUER: &str = "kubernetes/serviceaccount";
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind {
+        transfer: Transfer::CopyUnless {
+            field: "token_reviewer_jwt_set",
+            advice: "the API gives no token_reviewer_jwt: write this setting",
+        },
+        class: Class::KubernetesConfig,
+        derived: &["token_reviewer_jwt_set"],
+        ..single("config")
+    },
+    Kind { defaults: &[("alias_name_source", "serviceaccount_uid")], ..login_objects("role", "roles") },
+];
 
 impl Importer for Kubernetes {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

@@ -5,8 +5,30 @@ use std::collections::BTreeMap;
 use super::Ldap;
 use super::login::{PASSWORD, USERNAME};
 use super::mappings::{MappingKind, PolicyMapping};
+use holdfast_backend::import::kinds::{Kind, Stage, Transfer, named, single};
 use holdfast_backend::import::{ForeignLogin, Import, ImportResult, Importer, Object};
 use holdfast_backend::policy::name::normalize_for_token;
+
+pub(super) const KINDS: &[Kind] = &[
+    Kind { restricts: true, ..named("groups", "groups") },
+    Kind { restricts: true, ..named("users", "users") },
+    // With this setting, every user of the directory can log in.
+    Kind {
+        transfer: Transfer::CopyUnless { field: "binddn", advice: "the API gives no bindpass: write this setting" },
+        stage: Stage::Logins,
+        // They only concern the rotation of `bindpass`.
+        ignored: &["password_policy", "schema"],
+        optional: &["client_tls_cert"],
+        defaults: &[
+            ("connection_timeout", "30"),
+            ("dereference_aliases", "never"),
+            ("request_timeout", "50"),
+            ("request_timeout", "90"),
+            ("userfilter", "({{.UserAttr}}={{.Username}})"),
+        ],
+        ..single("config")
+    },
+];
 
 impl Importer for Ldap {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

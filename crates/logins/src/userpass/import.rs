@@ -3,7 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::Userpass;
+use holdfast_backend::import::kinds::{Class, Kind, Transfer, login_objects};
 use holdfast_backend::import::{ForeignLogin, Import, ImportError, ImportResult, Importer};
+
+pub(super) const KINDS: &[Kind] = &[Kind {
+    class: Class::User,
+    transfer: Transfer::CopyWithout("the API gives no passwords: each copied user has a random one, so set new ones"),
+    ..login_objects("users", "users")
+}];
 
 impl Importer for Userpass {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::device::{Acceptance, Owner};
-use super::redact::{Redactor, contains_token, first_chars, without_headers};
+use super::redact::{FieldNames, Redactor, contains_token, first_chars, without_headers};
 use super::shorten::find_field;
 use holdfast_backend::logical::envelope::write_json;
 use holdfast_backend::logical::{Auth, Error, Operation, Request, Response, data_text, namespace, snapshot};
@@ -90,6 +90,8 @@ pub struct RequestDetails {
     pub is_deferred: bool,
     /// Whether the client chooses the fields of the request and the response, so that any number may be a secret.
     pub has_user_data: bool,
+    /// Names of the secret fields of all backends.
+    pub secret_fields: Option<Arc<BTreeSet<&'static str>>>,
     /// Id and path of the token's namespace, unless that is the root.
     pub caller_namespace: Option<(String, String)>,
     /// The caller's policies through groups below its namespace, by the path of the groups' namespace.
@@ -434,7 +436,8 @@ fn write_request(
     }
     if !request.data.is_empty() {
         let plain = event.mount.map(|mount| mount.plain_request_keys).unwrap_or_default();
-        redactor.write_data(shown.begin_field("data"), &request.data, details.has_user_data, plain);
+        let names = &FieldNames::new(plain, details.secret_fields.as_deref());
+        redactor.write_data(shown.begin_field("data"), &request.data, details.has_user_data, names);
     }
     shown.write_value("remote_address", &*request.client.address);
     shown.write_value("remote_port", &request.client.port);
@@ -516,9 +519,10 @@ fn write_response_fields(
     redactor: &Redactor,
 ) {
     let plain = event.mount.map(|mount| mount.plain_response_keys).unwrap_or_default();
+    let names = &FieldNames::new(plain, details.secret_fields.as_deref());
     match (&response.raw, &response.data) {
         (Some(raw), _) if data_text::get(response).is_some() => {
-            redactor.write_data_text(shown.begin_field("data"), &raw.body, details.has_user_data, plain)
+            redactor.write_data_text(shown.begin_field("data"), &raw.body, details.has_user_data, names)
         }
         (Some(raw), _) => {
             // Strict parsers refuse an object that has a name twice.
@@ -534,9 +538,9 @@ fn write_response_fields(
             data.end();
         }
         (None, Some(data)) if event.operation.lists() => {
-            redactor.write_list_data(shown.begin_field("data"), data, plain)
+            redactor.write_list_data(shown.begin_field("data"), data, names)
         }
-        (None, Some(data)) => redactor.write_data(shown.begin_field("data"), data, details.has_user_data, plain),
+        (None, Some(data)) => redactor.write_data(shown.begin_field("data"), data, details.has_user_data, names),
         (None, None) => {}
     }
     if let Some(info) = &response.wrap_info {
@@ -586,7 +590,7 @@ fn parse_auth(json: &[u8]) -> Option<Auth> {
 fn begin_with_secrets<'a>(out: &'a mut Vec<u8>, json: Option<&[u8]>, redactor: &Redactor) -> ObjectWriter<'a> {
     let start = out.len();
     if let Some(json) = json.filter(|json| json.starts_with(b"{\"")) {
-        redactor.write_data_text(out, json, true, &[]);
+        redactor.write_data_text(out, json, true, &FieldNames::NONE);
         if out.pop() == Some(b'}') {
             return ObjectWriter { out, first: false };
         }

@@ -70,14 +70,19 @@ impl Redactor {
         if self.hides_accessors { self.write_secret(out, text) } else { write_json(out, text) }
     }
 
-    /// Appends an object as JSON. Strings in the fields named in `plain` stay readable. With `is_secret`, all other
-    /// fields are treated like [`SECRET_FIELDS`].
-    pub(super) fn write_data(&self, out: &mut Vec<u8>, data: &Map<String, Value>, is_secret: bool, plain: &[String]) {
-        if self.raw { write_json(out, data) } else { self.write_object(out, data, is_secret, &to_set(plain)) }
+    /// Appends an object as JSON. With `is_secret`, all fields but the plain ones are treated as secret.
+    pub(super) fn write_data(
+        &self,
+        out: &mut Vec<u8>,
+        data: &Map<String, Value>,
+        is_secret: bool,
+        names: &FieldNames<'_>,
+    ) {
+        if self.raw { write_json(out, data) } else { self.write_object(out, data, is_secret, names) }
     }
 
-    /// `is_secret` says whether the object is within a field of [`SECRET_FIELDS`].
-    fn write_object(&self, out: &mut Vec<u8>, data: &Map<String, Value>, is_secret: bool, plain: &BTreeSet<&str>) {
+    /// `is_secret` says whether the object is within a secret field.
+    fn write_object(&self, out: &mut Vec<u8>, data: &Map<String, Value>, is_secret: bool, names: &FieldNames<'_>) {
         out.push(b'{');
         for (index, (name, value)) in data.iter().enumerate() {
             if index > 0 {
@@ -85,24 +90,24 @@ impl Redactor {
             }
             write_json(out, name);
             out.push(b':');
-            let is_secret = is_secret || !value.is_string() && SECRET_FIELDS.contains(&name.as_str());
-            self.write_value(out, value, plain.contains(name.as_str()), is_secret, plain);
+            let is_secret = is_secret || !value.is_string() && names.is_secret(name);
+            self.write_value(out, value, names.plain.contains(name.as_str()), is_secret, names);
         }
         out.push(b'}');
     }
 
-    fn write_value(&self, out: &mut Vec<u8>, value: &Value, is_plain: bool, is_secret: bool, plain: &BTreeSet<&str>) {
+    fn write_value(&self, out: &mut Vec<u8>, value: &Value, is_plain: bool, is_secret: bool, names: &FieldNames<'_>) {
         match value {
             Value::String(text) if !is_plain => self.write_secret(out, text),
             Value::Number(_) | Value::Bool(_) if is_secret && !is_plain => self.write_secret(out, &value.to_string()),
-            Value::Object(object) => self.write_object(out, object, is_secret, plain),
+            Value::Object(object) => self.write_object(out, object, is_secret, names),
             Value::Array(values) => {
                 out.push(b'[');
                 for (index, value) in values.iter().enumerate() {
                     if index > 0 {
                         out.push(b',');
                     }
-                    self.write_value(out, value, is_plain, is_secret, plain);
+                    self.write_value(out, value, is_plain, is_secret, names);
                 }
                 out.push(b']');
             }
@@ -111,13 +116,12 @@ impl Redactor {
     }
 
     /// Like [`Redactor::write_data`], for an object as `serde_json` writes it.
-    pub(super) fn write_data_text(&self, out: &mut Vec<u8>, data: &[u8], is_secret: bool, plain: &[String]) {
+    pub(super) fn write_data_text(&self, out: &mut Vec<u8>, data: &[u8], is_secret: bool, names: &FieldNames<'_>) {
         if self.raw {
             return out.extend_from_slice(data);
         }
         let (start, scope) = (out.len(), FieldScope { is_plain: false, is_secret, depth: 0 });
-        let rest =
-            std::str::from_utf8(data).ok().and_then(|text| self.write_value_text(out, text, scope, &to_set(plain)));
+        let rest = std::str::from_utf8(data).ok().and_then(|text| self.write_value_text(out, text, scope, names));
         if rest != Some("") {
             // Text in another form must neither reveal a secret nor break the entry.
             out.truncate(start);
@@ -131,11 +135,11 @@ impl Redactor {
         out: &mut Vec<u8>,
         text: &'a str,
         scope: FieldScope,
-        plain: &BTreeSet<&str>,
+        names: &FieldNames<'_>,
     ) -> Option<&'a str> {
         let (literal, rest) = match text.as_bytes().first()? {
-            b'{' => return self.write_items_text(out, text, *b"{}", scope, plain),
-            b'[' => return self.write_items_text(out, text, *b"[]", scope, plain),
+            b'{' => return self.write_items_text(out, text, *b"{}", scope, names),
+            b'[' => return self.write_items_text(out, text, *b"[]", scope, names),
             b'"' => split_string(text)?,
             b'-' | b'0'..=b'9' | b't' | b'f' | b'n' => text.split_at(text.find([',', '}', ']'])?),
             _ => return None,
@@ -155,7 +159,7 @@ impl Redactor {
         text: &'a str,
         [open, close]: [u8; 2],
         outer: FieldScope,
-        plain: &BTreeSet<&str>,
+        names: &FieldNames<'_>,
     ) -> Option<&'a str> {
         let mut scope = FieldScope { depth: outer.depth.checked_add(1)?, ..outer };
         let mut rest = text.strip_prefix(char::from(open))?;
@@ -168,10 +172,10 @@ impl Redactor {
                 rest = after.strip_prefix(':')?;
                 out.extend_from_slice(literal.as_bytes());
                 out.push(b':');
-                scope.is_plain = plain.contains(&*name);
-                scope.is_secret = outer.is_secret || !rest.starts_with('"') && SECRET_FIELDS.contains(&&*name);
+                scope.is_plain = names.plain.contains(&*name);
+                scope.is_secret = outer.is_secret || !rest.starts_with('"') && names.is_secret(&name);
             }
-            rest = self.write_value_text(out, rest, scope, plain)?;
+            rest = self.write_value_text(out, rest, scope, names)?;
             has_item = rest.starts_with(',');
             if has_item {
                 out.push(b',');
@@ -183,9 +187,9 @@ impl Redactor {
     }
 
     /// Appends the data of a list response as JSON: the names, or their number.
-    pub(super) fn write_list_data(&self, out: &mut Vec<u8>, data: &Map<String, Value>, plain: &[String]) {
+    pub(super) fn write_list_data(&self, out: &mut Vec<u8>, data: &Map<String, Value>, names: &FieldNames<'_>) {
         if !self.elides_lists {
-            return self.write_data(out, data, false, plain);
+            return self.write_data(out, data, false, names);
         }
         let count = |value: &Value| match value {
             Value::Array(names) => names.len(),
@@ -319,52 +323,51 @@ impl std::fmt::Debug for Redactor {
     }
 }
 
-/// Names of the fields that hold secrets. Endpoints take a number or a boolean there as its text, so it is hashed like
-/// that text. `src/catalog.rs` has a test that no secret field of an endpoint is missing here.
+/// Names of the secret fields of the server's own endpoints; the catalog has those of the backends. Endpoints take a number
+/// or a boolean there as its text, so it is hashed like that text. `src/catalog.rs` has a test that none is missing here.
 pub const SECRET_FIELDS: &[&str] = &[
     "aws_secret_access_key",
     "aws_session_token",
     "azure_account_key",
-    "backup",
-    "bindpass",
     "client_secret",
-    "client_tls_key",
     "code",
     "code_verifier",
-    "credentials",
     "data",
     "dr_operation_token",
     "google_service_account_key",
-    "iam_request_headers",
-    "iam_request_url",
     "id",
-    "jwt",
     "key",
     "leader_client_key",
     "mfa_code",
     "mfa_payload",
-    "oidc_client_secret",
     "otp",
     "password",
-    "password_hash",
-    "plaintext",
-    "private_key",
     "role_id",
-    "secret_id",
-    "secret_key",
-    "tls_certificate",
-    "tls_certificate_key",
     "token",
-    "token_reviewer_jwt",
     "unlock_key",
     "url",
 ];
 
 const TOKENS: [&str; 3] = ["hvs.", "hvb.", "hvr."];
 
-/// A client chooses both the fields and these names, so no field may search the whole list.
-fn to_set(names: &[String]) -> BTreeSet<&str> {
-    names.iter().map(String::as_str).collect()
+/// The names of the fields that have their own rules.
+pub(super) struct FieldNames<'a> {
+    /// A client chooses both the fields and these names, so no field may search the whole list.
+    plain: BTreeSet<&'a str>,
+    secret: Option<&'a BTreeSet<&'static str>>,
+}
+
+impl<'a> FieldNames<'a> {
+    pub(super) const NONE: FieldNames<'static> = FieldNames { plain: BTreeSet::new(), secret: None };
+
+    /// Strings in the `plain` fields stay readable. `secret` adds to [`SECRET_FIELDS`].
+    pub(super) fn new(plain: &'a [String], secret: Option<&'a BTreeSet<&'static str>>) -> FieldNames<'a> {
+        FieldNames { plain: plain.iter().map(String::as_str).collect(), secret }
+    }
+
+    fn is_secret(&self, name: &str) -> bool {
+        SECRET_FIELDS.contains(&name) || self.secret.is_some_and(|secret| secret.contains(name))
+    }
 }
 
 #[cfg(test)]
@@ -400,16 +403,18 @@ mod tests {
             raw in prop::bool::weighted(0.1),
         ) {
             let (data, plain) = (Map::from_iter(fields), ["plain".to_string(), "\"".to_string()]);
+            let secret = BTreeSet::from(["a"]);
+            let names = FieldNames::new(&plain, Some(&secret));
             let (mut of_value, mut of_text) = (Vec::new(), Vec::new());
-            redactor(raw).write_data(&mut of_value, &data, is_secret, &plain);
-            redactor(raw).write_data_text(&mut of_text, &serde_json::to_vec(&data).unwrap(), is_secret, &plain);
+            redactor(raw).write_data(&mut of_value, &data, is_secret, &names);
+            redactor(raw).write_data_text(&mut of_text, &serde_json::to_vec(&data).unwrap(), is_secret, &names);
             prop_assert_eq!(String::from_utf8(of_text), String::from_utf8(of_value));
         }
 
         #[test]
         fn damaged_text_reveals_no_value(damage in TEXT) {
             let (text, mut out) = ([r#"{"a":"secret","b":"#, damage.as_str()].concat(), Vec::new());
-            redactor(false).write_data_text(&mut out, text.as_bytes(), true, &[]);
+            redactor(false).write_data_text(&mut out, text.as_bytes(), true, &FieldNames::NONE);
             prop_assert!(!String::from_utf8_lossy(&out).contains("secret"));
         }
     }
@@ -418,7 +423,7 @@ mod tests {
     fn text_in_another_form_is_hashed_whole() {
         for text in [r#"{"a": "b"}"#, r#"{"a":"b"#, "{}x", "", "[".repeat(100_000).as_str()] {
             let mut out = Vec::new();
-            redactor(false).write_data_text(&mut out, text.as_bytes(), false, &[]);
+            redactor(false).write_data_text(&mut out, text.as_bytes(), false, &FieldNames::NONE);
             assert_eq!(serde_json::from_slice::<String>(&out).unwrap(), redactor(false).hash(text.as_bytes()));
         }
     }

@@ -618,7 +618,7 @@ fn numbers_in_secret_fields_are_hashed_like_their_texts() {
     let redactor = redact::Redactor::new(&[1; 32], &file_device("file/", &[]).options);
     let data = json!({ "password": 1234, "mfa_payload": { "method": [1234] }, "ttl": 1234 });
     let mut out = Vec::new();
-    redactor.write_data(&mut out, data.as_object().unwrap(), false, &[]);
+    redactor.write_data(&mut out, data.as_object().unwrap(), false, &redact::FieldNames::NONE);
     let hash = redactor.hash(b"1234");
     let expected = json!({ "password": hash, "mfa_payload": { "method": [hash] }, "ttl": 1234 });
     assert_eq!(serde_json::from_slice::<Value>(&out).unwrap(), expected);

@@ -7,7 +7,6 @@
 use bytes::Bytes;
 
 use super::{Alias, Entity, Group, alias, store};
-use crate::mounts::table::Mount;
 use crate::record_writer::RecordWriter;
 use holdfast_backend::token::id::Salt;
 use holdfast_base::records::codec;
@@ -48,13 +47,6 @@ pub async fn case_rule(txn: &mut BarrierTxn, accessor: &str) -> Result<CaseRule,
 pub fn set_case_rule(txn: &mut impl RecordWriter, accessor: &str, rule: CaseRule) {
     if alias::can_have_twins(accessor) {
         txn.put(setting_key(accessor), &[rule as u8]);
-    }
-}
-
-/// Lets a new mount match the groups of its logins as Vault does.
-pub fn set_initial_case_rule(txn: &mut BarrierTxn, mount: &Mount) {
-    if matches!(mount.kind.as_str(), "jwt" | "oidc") {
-        set_case_rule(txn, &mount.accessor, CaseRule::IgnoredForGroups);
     }
 }
 

@@ -224,7 +224,7 @@ impl Mounts {
         let uuid = parse_mount_id(key).ok_or_else(|| Error::Internal("the key of an intent is malformed".into()))?;
         let mount = self.mount_by_uuid(unsealed, &uuid).await?;
         let backend = mount.as_ref().and_then(|mount| self.backend(mount));
-        let is_convergent = backend.is_some_and(|backend| backend.is_convergent(&intent));
+        let is_convergent = backend.is_some_and(|backend| backend.accounts().is_convergent(&intent));
         // Scheduled work starts here. If this attempt does not finish, the next one must know that it may be late.
         let late_until = match is_convergent && stored.late_until == UnixTime(0) {
             true => self.runtime.clock.now().plus(limits::OUTSIDE_EFFECT),
@@ -250,7 +250,7 @@ impl Mounts {
             Some(mount) => {
                 let (backend, kept, mut reads) = self.open_external_work(unsealed, &mount).await?;
                 let mut view = MountView::new(&mut reads, mount.namespace, &mount.uuid).with_confirmation(&self.state);
-                let undo = backend.undo(&intent, self.external_context(&mount, &mut view, &kept));
+                let undo = backend.accounts().undo(&intent, self.external_context(&mount, &mut view, &kept));
                 let undone = run_with_timeout(&mount, kept.answer_memory().scope(undo)).await;
                 if is_convergent && matches!(undone, Err(Error::Unknown(_))) {
                     // This attempt may take effect late too, so the next one starts the wait again.

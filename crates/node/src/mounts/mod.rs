@@ -21,10 +21,10 @@ use crate::namespace::Registry;
 use crate::state::SharedState;
 use crate::state::UnsealedKeys;
 use crate::state::views::TableView;
-use holdfast_backend::Backend;
 use holdfast_backend::catalog::Catalog;
 use holdfast_backend::logical::Result;
 use holdfast_backend::token::ttl::TtlBounds;
+use holdfast_backend::{Backend, Description};
 use holdfast_base::limits;
 use holdfast_base::records::namespace::{NamespaceId, split_namespace};
 use holdfast_base::records::schema::Kind;
@@ -42,7 +42,7 @@ pub struct Mounts {
     table_loads: SemaphoreTable<TenantId>,
     /// TTL limits for tokens and leases of mounts that have none of their own.
     bounds: TtlBounds,
-    pub catalog: &'static Catalog,
+    pub catalog: Arc<Catalog>,
     pub namespaces: Registry,
     pub memory: EngineMemory,
     pub intents: IntentTracker,
@@ -70,7 +70,7 @@ impl Mounts {
             table,
             table_loads: SemaphoreTable::default(),
             bounds,
-            catalog: &Catalog::EMPTY,
+            catalog: Default::default(),
             memory,
             intents,
             environment: OnceLock::new(),
@@ -78,13 +78,18 @@ impl Mounts {
     }
 
     /// Sets the backends that serve the mounts.
-    pub fn with_catalog(self, catalog: &'static Catalog) -> Mounts {
+    pub fn with_catalog(self, catalog: Arc<Catalog>) -> Mounts {
         Mounts { catalog, ..self }
     }
 
     /// Returns the backend of a mount; `None` if the core serves the mount itself.
-    pub fn backend(&self, mount: &Mount) -> Option<&'static dyn Backend> {
-        (self.catalog.find)(&mount.kind, mount.class == MountClass::Auth, &mount.options)
+    pub fn backend(&self, mount: &Mount) -> Option<&dyn Backend> {
+        self.catalog.find(&mount.kind, mount.class == MountClass::Auth, &mount.options)
+    }
+
+    /// Returns the description of a mount's backend. That of the core's own mounts is plain.
+    pub fn describe(&self, mount: &Mount) -> Description<'_> {
+        self.backend(mount).map_or(Description::PLAIN, |backend| backend.describe())
     }
 
     /// Returns the mount table from the state that is applied on this node.

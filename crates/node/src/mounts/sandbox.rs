@@ -20,7 +20,7 @@ impl Mounts {
         &self,
         unsealed: &UnsealedKeys,
         mount: &Mount,
-    ) -> Result<(&'static dyn Backend, Arc<MountCache>, BarrierTxn)> {
+    ) -> Result<(&dyn Backend, Arc<MountCache>, BarrierTxn)> {
         let backend = self.backend(mount).ok_or_else(Error::unsupported_path)?;
         let cache = self.open_cache(unsealed, mount).await?;
         Ok((backend, cache, self.state.begin_in(unsealed, NamespaceId::new(mount.namespace))))

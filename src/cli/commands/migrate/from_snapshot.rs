@@ -98,7 +98,7 @@ pub async fn run(context: &Context, args: FromSnapshot) -> Outcome {
     let consequences = config.as_ref().map(|config| config.consequences.clone()).unwrap_or_default();
     let max_lease_ttl = config.map_or(holdfast_config::DEFAULT_LEASE_TTL, |config| config.max_lease_ttl);
     let options = ConvertOptions {
-        catalog: &crate::catalog::ALL,
+        catalog: crate::catalog::all(),
         builtin_rows: crate::features::builtin_rows(),
         max_lease_ttl,
         user_lockout,

@@ -46,7 +46,7 @@ impl Endpoints {
         // Only version 2 of KV has aliases, and a key of version 1 hardly begins like one.
         let versioned = BTreeMap::from([("version".to_string(), "2".to_string())]);
         let aliases = match catalog::find_backend(kind, mount.starts_with("auth/"), &versioned) {
-            Some(backend) => MountAliases::new(mount, backend.path_aliases()),
+            Some(backend) => MountAliases::new(mount, backend.describe().path_aliases),
             None => MountAliases::builtin(mount),
         };
         LoggedEndpoint { kind, operation: operation.flatten(), contract, caseless, aliases }

@@ -71,7 +71,7 @@ async fn the_document_has_the_marks_of_the_rows() {
     let system = document(&server, &server.root, "sys").await.expect("a document");
     let types = system["x-holdfast-mountTypes"].as_array().expect("the types");
     let names: Vec<&str> = types.iter().filter_map(|entry| entry["type"].as_str()).collect();
-    assert_eq!(names, [catalog::KINDS, catalog::AUTH_KINDS].concat());
+    assert_eq!(names, [catalog::BUILT_IN.names(false), catalog::BUILT_IN.names(true)].concat());
     assert!(types.iter().any(|entry| entry["type"] == "kv" && entry["options"] == json!({ "version": "2" })));
     assert!(types.iter().any(|entry| entry["type"] == "pki" && entry["config"]["max_lease_ttl"] == "87600h"));
 }

@@ -113,8 +113,9 @@ impl MountedEndpoint {
 
 /// Returns the path of each type of mount, with the body that mounts it.
 fn mounts() -> Vec<(String, Value)> {
-    let engines = catalog::KINDS.iter().map(|kind| (format!("{kind}/"), json!({ "type": kind })));
-    let methods = catalog::AUTH_KINDS.iter().map(|kind| (format!("auth/{kind}/"), json!({ "type": kind })));
+    let engines = catalog::BUILT_IN.names(false).into_iter().map(|kind| (format!("{kind}/"), json!({ "type": kind })));
+    let methods =
+        catalog::BUILT_IN.names(true).into_iter().map(|kind| (format!("auth/{kind}/"), json!({ "type": kind })));
     let versioned = ("kv2/".to_string(), json!({ "type": "kv", "options": { "version": "2" } }));
     engines.chain(methods).chain([versioned]).collect()
 }
@@ -135,7 +136,7 @@ fn list_mounted_endpoints() -> Vec<MountedEndpoint> {
         let backend =
             catalog::find_backend(body["type"].as_str().expect("a type"), mount.starts_with("auth/"), &options)
                 .expect("a backend");
-        let aliases = MountAliases::new(&mount, backend.path_aliases());
+        let aliases = MountAliases::new(&mount, backend.describe().path_aliases);
         all.push((mount, backend.rows(), aliases));
     }
     let in_mount = |(mount, rows, aliases): (String, Vec<EndpointInfo>, MountAliases)| {

@@ -158,7 +158,7 @@ async fn who_finds_the_roles_of_each_auth_method() {
             mounts.insert(&place.mount);
         }
     }
-    assert_eq!(mounts.len(), holdfast::catalog::AUTH_KINDS.len(), "{mounts:?}");
+    assert_eq!(mounts.len(), holdfast::catalog::BUILT_IN.names(true).len(), "{mounts:?}");
     let answer = server.written("sys/policies/who", json!({ "path": "a" })).await;
     let holders = answer["holders"].as_array().expect("a list").iter();
     assert_eq!(

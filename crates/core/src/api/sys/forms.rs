@@ -40,16 +40,16 @@ pub(super) fn describe_mount(core: &Core, mount: &Mount) -> Value {
 
 /// Returns the secret engines and auth methods that an operator may enable.
 fn mount_types(catalog: &Catalog) -> Vec<Value> {
-    let engines = catalog.engine_kinds.iter().map(|kind| (*kind, "secret"));
-    let methods = catalog.auth_kinds.iter().map(|kind| (*kind, "auth"));
+    let engines = catalog.names(false).into_iter().map(|kind| (kind, "secret"));
+    let methods = catalog.names(true).into_iter().map(|kind| (kind, "auth"));
     let describe = |(kind, class): (&str, &str)| {
         let mut options: BTreeMap<String, String> = BTreeMap::new();
         options.extend((kind == "kv").then(|| ("version".to_string(), "2".to_string())));
-        let backend = (catalog.find)(kind, class == "auth", &options)?;
+        let backend = catalog.find(kind, class == "auth", &options)?;
         let mut entry = json!({ "type": kind, "class": class, "description": backend.about() });
         set_if(&mut entry, "options", (!options.is_empty()).then_some(&options));
-        // The server's maximum is too short for the certificate of a CA.
-        set_if(&mut entry, "config", (kind == "pki").then(|| json!({ "max_lease_ttl": "87600h" })));
+        let config = backend.describe().suggested_max_lease_ttl.map(|ttl| json!({ "max_lease_ttl": ttl }));
+        set_if(&mut entry, "config", config);
         Some(entry)
     };
     engines.chain(methods).filter_map(describe).collect()

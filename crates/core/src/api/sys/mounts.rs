@@ -14,6 +14,7 @@ use crate::jobs::prefix_revocation::revocation_cutoff;
 use crate::request::namespaces::lower_namespace_error;
 use crate::request::record_sizes::charge_shown_mount;
 use crate::request::revocations::vacate_path;
+use holdfast_backend::MountRecovery::{Forced, Refused, Warned};
 use holdfast_backend::catalog::{self, Catalog};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
@@ -144,16 +145,17 @@ async fn enable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mou
         tune_new_mount(core, &mut mount, &config)?;
     }
     check_room(core, context.txn, &mount.path).await?;
-    twins::set_initial_case_rule(context.txn, &mount);
+    let row = core.mounts.catalog.get(&mount.kind, class == MountClass::Auth);
+    context.txn.raw_txn().require_cluster_version(row.map_or(0, |row| row.cluster_version));
+    if core.mounts.describe(&mount).groups_ignore_case {
+        twins::set_case_rule(context.txn, &mount.accessor, twins::CaseRule::IgnoredForGroups);
+    }
     mount.store(context.txn)?;
     Ok(Response::empty())
 }
 
-const TRANSIT_LOSS: &str =
-    "a transit mount lacks the key versions since the snapshot, and accepts versions that were retired";
-
 /// Starts to copy the mount at `source` in a loaded snapshot to `path`. The mount appears when the copy is complete.
-/// Only a careful caller needs `force` for transit, because the callers of release 0.3.0 do not send it.
+/// Only a careful caller needs `force` for [`Warned`], because the callers of release 0.3.0 do not send it.
 pub(crate) async fn recover_mount(
     core: &Core,
     txn: &mut BarrierTxn,
@@ -166,20 +168,21 @@ pub(crate) async fn recover_mount(
     let [path, source] = [path, source].map(|path| full_path(MountClass::Secret, path));
     let (router, _) = core.mounts.table_in_txn(snapshot).await?;
     let old = &router.by_path(&source).ok_or(Error::Absent)?.record;
-    let refusal = match (old.class, old.kind.as_str()) {
+    let rule = core.mounts.describe(old).mount_recovery;
+    let refusal = match rule {
         _ if old.is_moving() => Some("the mount was moving between namespaces at the time of the snapshot".into()),
-        (MountClass::Secret, "pki") if !force => Some(
-            "a PKI mount loses the certificates and revocations since the snapshot: use force to recover it".into(),
-        ),
-        (MountClass::Secret, "transit") if is_careful && !force => {
-            Some(format!("{TRANSIT_LOSS}: use force to recover it"))
+        Refused => {
+            let catalog = &core.mounts.catalog;
+            let mut supported = catalog.names(false);
+            supported.retain(|kind| {
+                catalog.find(kind, false, &BTreeMap::new()).is_some_and(|it| it.describe().mount_recovery != Refused)
+            });
+            Some(format!("cannot recover a mount of type {}: only {} are supported", old.kind, supported.join(", ")))
         }
-        (MountClass::Secret, "kv" | "transit" | "totp" | "pki") => {
-            is_reserved(&path).then(|| format!("cannot mount \"{path}\""))
+        Forced(loss) | Warned(loss) if !force && (is_careful || matches!(rule, Forced(_))) => {
+            Some(format!("{loss}: use force to recover it"))
         }
-        (_, kind) => {
-            Some(format!("cannot recover a mount of type {kind}: only kv, transit, totp and pki are supported"))
-        }
+        _ => is_reserved(&path).then(|| format!("cannot mount \"{path}\"")),
     };
     if let Some(refusal) = refusal {
         return Err(Error::Invalid(vec![refusal]));
@@ -192,7 +195,10 @@ pub(crate) async fn recover_mount(
     MountRecovery::begin(txn, snapshot_id, old.uuid, &mount).await?;
     let response =
         Response { accepted: true, ..Response::data(json!({ "changed": true, "uuid": uuid_text(&mount.uuid) })) };
-    Ok(if mount.kind == "transit" && !force { response.warn(TRANSIT_LOSS) } else { response })
+    Ok(match rule {
+        Warned(loss) if !force => response.warn(loss),
+        _ => response,
+    })
 }
 
 /// Returns the record for a new mount, without the `config` of the request.
@@ -209,7 +215,7 @@ fn new_mount(core: &Core, namespace: NamespaceId, request: &Request, class: Moun
         return Err(Error::invalid(format!("cannot mount \"{path}\"")));
     }
     let (kind, options) =
-        resolve_engine_type(core.mounts.catalog, class, kind, request.text_map("options")?.unwrap_or_default())?;
+        resolve_engine_type(&core.mounts.catalog, class, kind, request.text_map("options")?.unwrap_or_default())?;
     let entropy = &core.runtime.entropy;
     let class_prefix = if class == MountClass::Auth { "auth_" } else { "" };
     let uuid = entropy.bytes();
@@ -260,8 +266,7 @@ fn resolve_engine_type(
         (MountClass::Secret, "system" | "identity" | "cubbyhole") => {
             return Err(Error::invalid(format!("mount type of \"{kind}\" is not mountable")));
         }
-        (MountClass::Secret, kind) if (catalog.has)(kind, false) => {}
-        (MountClass::Auth, kind) if (catalog.has)(kind, true) => {}
+        _ if catalog.get(&kind, class == MountClass::Auth).is_some() => {}
         _ => return Err(Error::invalid(format!("plugin not found in the catalog: {kind}"))),
     }
     if let Some(version) = version {

@@ -76,11 +76,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 const TYPES: &[&str] = &["auth", "database", "secret"];
 
 /// Returns the sorted names of one type.
-fn plugin_names(core: &Core, kind: &str) -> &'static [&'static str] {
+fn plugin_names<'a>(core: &'a Core, kind: &str) -> Vec<&'a str> {
     match kind {
-        "secret" => core.mounts.catalog.engine_kinds,
-        "auth" => core.mounts.catalog.auth_kinds,
-        _ => &[],
+        "secret" => core.mounts.catalog.names(false),
+        "auth" => core.mounts.catalog.names(true),
+        _ => Vec::new(),
     }
 }
 
@@ -111,7 +111,7 @@ async fn reload_plugins(_: &Core, context: &mut EndpointContext<'_>) -> Result<R
 async fn list_all_plugins(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let detailed: Vec<Value> = TYPES
         .iter()
-        .flat_map(|kind| plugin_names(core, kind).iter().map(move |name| (kind, name)))
+        .flat_map(|kind| plugin_names(core, kind).into_iter().map(move |name| (kind, name)))
         .map(|(kind, name)| {
             json!({
                 "builtin": true, "deprecation_status": "supported", "name": name, "type": kind, "version": builtin_version(),

@@ -135,9 +135,6 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 /// Maximum number of rules of each type. A change of one loads all again.
 const RULES_MAX: u32 = 10_000;
 
-/// Auth methods whose login requests contain a role.
-const WITH_ROLES: [&str; 8] = ["approle", "aws", "azure", "cert", "gcp", "jwt", "kubernetes", "oidc"];
-
 async fn read_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let common: QuotaConfig = settings::get(context.txn, COMMON).await?.unwrap_or_default();
     let (absolute, relative) = split_exempt_paths(&common);
@@ -322,7 +319,7 @@ async fn check_scope(
     if !inner.is_empty() && mount.is_none() {
         return Err(Error::invalid(format!("invalid mount path {path:?}")));
     }
-    let has_roles = mount.is_some_and(|(mount, rest)| rest.is_empty() && WITH_ROLES.contains(&mount.kind.as_str()));
+    let has_roles = mount.is_some_and(|(mount, rest)| rest.is_empty() && core.mounts.describe(mount).has_roles);
     if !role.is_empty() && !has_roles {
         return Err(Error::field("role", "the path must be the mount of an auth method whose logins have roles"));
     }

@@ -99,9 +99,6 @@ const fn tune_operations(show: HandlerFunctions, change: HandlerFunctions) -> [O
     ]
 }
 
-/// Auth methods that lock users after failed logins.
-const LOCKOUT_KINDS: [&str; 3] = ["userpass", "approle", "ldap"];
-
 async fn read_tune(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let path = full_path(class, context.param());
     let router = core.mounts.table_of(context.unsealed, context.namespace()).await?;
@@ -136,7 +133,7 @@ async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: Mount
         }
     }
     tune_ttls(&mut mount, &request.data)?;
-    apply_tune_settings(&mut mount, &request.data)?;
+    apply_tune_settings(core, &mut mount, &request.data)?;
     mount.description = request.text("description")?.unwrap_or(mount.description);
     if let Some(options) = request.text_map("options")?.filter(|options| !options.is_empty()) {
         let version = |mount: &Mount| mount.options.get("version").cloned().unwrap_or_else(|| "1".into());
@@ -186,7 +183,7 @@ pub(super) fn tune_new_mount(core: &Core, mount: &mut Mount, config: &Map<String
     if mount.class == MountClass::Secret {
         config.remove("token_type");
     }
-    apply_tune_settings(mount, &config)
+    apply_tune_settings(core, mount, &config)
 }
 
 const UPGRADING: &str = "Upgrading mount from version 1 to version 2. This mount will be unavailable for a brief period and will resume service shortly.";
@@ -229,7 +226,7 @@ fn tune_ttls(mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
 const LIST_NAMES_MAX: usize = 256;
 
 /// Applies the settings that depend only on the mount's record.
-fn apply_tune_settings(mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
+fn apply_tune_settings(core: &Core, mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
     let fields = wrap_in_request(config);
     for name in LISTS {
         if let Some(list) = fields.list(name)? {
@@ -268,7 +265,7 @@ fn apply_tune_settings(mount: &mut Mount, config: &Map<String, Value>) -> Result
     match config.get("user_lockout_config") {
         None | Some(Value::Null) => Ok(()),
         Some(Value::Object(lockout)) if lockout.is_empty() => Ok(()),
-        Some(Value::Object(lockout)) => tune_lockout(mount, lockout),
+        Some(Value::Object(lockout)) => tune_lockout(core, mount, lockout),
         Some(_) => Err(Error::field("user_lockout_config", "expected an object")),
     }
 }
@@ -290,8 +287,8 @@ fn tune_token_type(mount: &mut Mount, token_type: String) -> Result<()> {
     Ok(())
 }
 
-fn tune_lockout(mount: &mut Mount, lockout: &Map<String, Value>) -> Result<()> {
-    if mount.class != MountClass::Auth || !LOCKOUT_KINDS.contains(&mount.kind.as_str()) {
+fn tune_lockout(core: &Core, mount: &mut Mount, lockout: &Map<String, Value>) -> Result<()> {
+    if mount.class != MountClass::Auth || !core.mounts.describe(mount).locks_out_users {
         let text = format!("tuning of user lockout configuration for auth type \"{}\" not allowed", mount.kind);
         return Err(Error::invalid(text));
     }

@@ -103,7 +103,7 @@ async fn renew_login(
             told: context.external_answer,
             ..core.mounts.call_context(context.request, &mount, "", &mut view, &kept)
         };
-        backend.renew_login(call, &login.data).await?
+        backend.logins().renew(call, &login.data).await?
     };
     if let Some(question) = renewal.question {
         context.question = Some((mount, question));

@@ -225,7 +225,7 @@ impl Dispatch<'_> {
             Effect::Act(intent) => {
                 // A read that creates something in another service returns it with a lease.
                 if request.operation == Operation::Read
-                    || core.mounts.backend(mount).is_some_and(|backend| backend.creates_lease(&intent.0))
+                    || core.mounts.backend(mount).is_some_and(|backend| backend.accounts().creates_lease(&intent.0))
                 {
                     self.check_new_lease().await?;
                 }

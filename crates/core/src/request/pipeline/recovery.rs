@@ -13,10 +13,10 @@ use crate::request::pipeline::dispatch::Dispatch;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::target::Target;
 use crate::request::upgrades::upgrading_error;
-use holdfast_backend::Call;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result, snapshot};
 use holdfast_backend::policy::aliases::MountAliases;
 use holdfast_backend::policy::{AclRequest, EndpointTerms};
+use holdfast_backend::{Call, MountRecovery};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::mounts::table::{Mount, read_mount};
@@ -78,7 +78,7 @@ impl Dispatch<'_> {
     pub(super) async fn begin_in_snapshot(&mut self, id: &str) -> Result<Box<BarrierTxn>> {
         let Dispatch { core, state: RequestState { target, .. }, unsealed, authorized, .. } = *self;
         if !is_readable(target.endpoint, target.backend_endpoint, authorized.operation) {
-            return Err(unsupported_error(Some(&authorized.mount)));
+            return Err(unsupported_error(find_alternative(core, &authorized.mount)));
         }
         begin_in_mount(core, unsealed, authorized, &*core.loaded_snapshot(id)?).await.map(Box::new)
     }
@@ -105,7 +105,7 @@ impl Dispatch<'_> {
             (source_in_mount(authorized, request)?, target.marks().recovery == Some(Recovery::Mount));
         let is_supported = is_recoverable(mount, target.operation_spec);
         if !is_supported || request.operation != Operation::Update {
-            return Err(unsupported_error(Some(mount)));
+            return Err(unsupported_error(find_alternative(core, mount)));
         }
         let fields: &[&str] = if is_mount {
             &[snapshot::DRY_RUN, snapshot::FORCE, snapshot::OVERWRITE]
@@ -131,7 +131,8 @@ impl Dispatch<'_> {
             (exists && overwrite == Some(false)).then(|| core.state.begin_in(unsealed, authorized.namespace.id()));
         let is_skipped = dropped.is_some();
         let txn = dropped.as_mut().unwrap_or(txn);
-        if let Some(backend) = target.backend_endpoint.and(core.mounts.backend(mount)) {
+        if target.backend_endpoint.is_some() {
+            let backend = core.mounts.describe(mount).recovery.ok_or(Error::Unsupported)?;
             let (caller, kept) = (authorized.caller()?, core.mounts.mount_cache(mount));
             let mut view = core.view_for_caller(txn, mount, Some(caller)).await?;
             let mut old_view = core.view_for_caller(&mut old, mount, Some(caller)).await?;
@@ -171,7 +172,7 @@ async fn has_live_object(
     target: &Target,
 ) -> Result<bool> {
     let (mount, path, caller) = (&authorized.mount, authorized.rest.as_str(), authorized.caller()?);
-    let Some(backend) = target.backend_endpoint.and(core.mounts.backend(mount)) else {
+    let Some(backend) = core.mounts.describe(mount).recovery else {
         let name = holdfast_backend::policy::name::normalize(object_name(target, path)?);
         return Ok(txn.get(&holdfast_node::state::policies::key(&name)).await?.is_some());
     };
@@ -235,20 +236,18 @@ fn changed_response(changed: bool, exists: bool) -> Response {
     Response::data(if exists { json!({ "changed": changed, EXISTS: true }) } else { json!({ "changed": changed }) })
 }
 
-pub(super) fn unsupported_error(mount: Option<&Mount>) -> Error {
-    let hint = mount.and_then(find_alternative).map(|hint| format!(": {hint}")).unwrap_or_default();
+pub(super) fn unsupported_error(alternative: Option<&str>) -> Error {
+    let hint = alternative.map(|hint| format!(": {hint}")).unwrap_or_default();
     Error::invalid(format!("this path does not support this operation on a loaded snapshot{hint}"))
 }
 
-fn find_alternative(mount: &Mount) -> Option<&'static str> {
-    Some(match mount.kind.as_str() {
-        _ if mount.is_versioned_kv() => "KV version 2 has its secrets below data/, and lists them below metadata/",
-        "transit" | "totp" | "pki" | "system" if !recovers_whole_mounts(NamespaceId::new(mount.namespace)) => {
-            MOUNT_RECOVERY_IN_CHILD
-        }
-        "transit" | "totp" | "pki" => "recover the whole mount, at a free path below sys/mounts/",
-        "system" => "use sys/policies/acl/NAME, or recover sys/mounts/PATH",
-        "database" => "the passwords in a snapshot are outdated",
-        _ => return None,
-    })
+fn find_alternative(core: &Core, mount: &Mount) -> Option<&'static str> {
+    let (backend, is_system) = (core.mounts.describe(mount), mount.kind == "system");
+    let is_only_whole = backend.recovery.is_none() && backend.mount_recovery != MountRecovery::Refused;
+    match (is_system || is_only_whole, recovers_whole_mounts(NamespaceId::new(mount.namespace))) {
+        (false, _) => backend.snapshot_advice,
+        (true, false) => Some(MOUNT_RECOVERY_IN_CHILD),
+        (true, true) if is_system => Some("use sys/policies/acl/NAME, or recover sys/mounts/PATH"),
+        (true, true) => Some("recover the whole mount, at a free path below sys/mounts/"),
+    }
 }

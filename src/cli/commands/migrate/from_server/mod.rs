@@ -146,7 +146,7 @@ impl Copier {
         let (mut waiting, mut namespaces) = (VecDeque::from([(self, old, new)]), Vec::new());
         while let Some((mut copier, old, new)) = waiting.pop_front() {
             for mount in old.values().filter(|_| is_vault) {
-                copier.extensions.add_mount(&crate::catalog::ALL, &mount.path, mount.mount_type(), &mount.options());
+                copier.extensions.add_mount(&crate::catalog::all(), &mount.path, mount.mount_type(), &mount.options());
             }
             let mounts = copier.copy_mounts(old, &new).await?;
             waiting.extend(copier.copy_children().await?);

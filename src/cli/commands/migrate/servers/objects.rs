@@ -107,7 +107,7 @@ impl Mount {
 
     /// Returns the kinds of the mount's objects; `None` if its type is unknown.
     pub fn kinds(&self) -> Option<&'static [Kind]> {
-        kinds::of_mount(self.mount_type(), self.is_auth(), self.is_versioned())
+        kinds::of_mount(self.mount_type(), self.is_auth(), &self.options())
     }
 
     /// Returns whether both mounts have the same paths.

@@ -250,7 +250,7 @@ pub(super) async fn write_enforcement(core: &Core, context: &mut EndpointContext
             "One of auth_method_accessors, auth_method_types, identity_group_ids, identity_entity_ids must be specified",
         ));
     }
-    let is_known = |kind: &str| (core.mounts.catalog.has)(kind, true) || OTHER_AUTH_TYPES.contains(&kind);
+    let is_known = |kind: &str| core.mounts.catalog.get(kind, true).is_some() || OTHER_AUTH_TYPES.contains(&kind);
     if let Some(kind) = one.auth_method_types.iter().find(|kind| !is_known(kind)) {
         return Err(Error::field("auth_method_types", &format!("{kind:?} is not a type of auth method")));
     }
