@@ -158,6 +158,7 @@ pub(super) fn raft_setup(config: &Config, runtime: &Runtime, tuning: Tuning) -> 
             suspect_after: timing.heartbeat * 4,
             dead_after: timing.max_leaderless_time() * 2,
             knows: tuning.knows,
+            is_founding: tuning.restore.is_some(),
             ..TransportConfig::default()
         },
     }

@@ -25,7 +25,7 @@ use holdfast_node::discovery::{JoinTargets, load_pem};
 use holdfast_node::relatives::founder::Target;
 use holdfast_outbound::ConnectError;
 use holdfast_raft::join::{Challenge, ChallengeResponse, GrantReply, decode, encode};
-use holdfast_raft::transport::MessageKind;
+use holdfast_raft::transport::{DialError, MessageKind};
 
 /// Interval at which a member contacts its targets while its cluster serves.
 const MEET_AGAIN: Duration = Duration::from_secs(30);
@@ -65,10 +65,6 @@ const SETBACKS_MAX: u32 = 8;
 /// address has changed forms again.
 pub(super) async fn run_join_loop(node: Node, runtime: Runtime, configured: JoinTargets) {
     let throttle = LogThrottle::default();
-    let own_address = node.raft.transport().advertised_address();
-    for address in configured.current().targets.iter().flat_map(|target| cluster_addresses(&own_address, target)) {
-        node.add_successor_target(&address);
-    }
     let mut met: Option<Duration> = None;
     if node.is_in_cluster() {
         met = Some(runtime.clock.boot());
@@ -105,29 +101,39 @@ pub(super) async fn run_join_loop(node: Node, runtime: Runtime, configured: Join
     }
 }
 
+/// Lets the node ask its targets about their clusters.
+pub(super) fn share_targets(node: &Node, configured: &JoinTargets) {
+    let configured = configured.clone();
+    // No target is known to be a member before the first contact.
+    node.raft.transport().set_has_vacancy(true);
+    node.set_target_source(Box::new(move |node| {
+        // Only `current` starts a search.
+        let search = (!configured.has_searched()).then(|| Target { name: "auto_join".into(), addresses: Vec::new() });
+        let to_target =
+            |target: &RetryJoin| Target { name: target_address(target), addresses: distinct_addresses(node, target) };
+        all_targets(node, &configured).iter().map(to_target).chain(search).collect()
+    }));
+}
+
+/// On a machine with several nodes, the answer of this one would count for another target.
+fn distinct_addresses(node: &Node, target: &RetryJoin) -> Vec<String> {
+    let (own_address, at) = (node.raft.transport().advertised_address(), &target.leader_api_addr.at);
+    let is_own =
+        node.api_addr().contains(&at.to_string()) || HostPort::parse(&own_address, None).is_ok_and(|own| own == *at);
+    let mut addresses = cluster_addresses(&own_address, target);
+    addresses.retain(|address| is_own || *address != own_address);
+    addresses
+}
+
 /// Runs `-restore`, which asks the targets whether one of them has or restores the cluster.
 pub(super) async fn restore_with_targets(
     core: &Core,
     argument: &Path,
     configured: &JoinTargets,
 ) -> Result<StartupOutcome, Error> {
-    let own_address = core.raft.transport().advertised_address();
-    let own_host = HostPort::parse(&own_address, None).ok();
-    let to_target = |target: &RetryJoin| {
-        let (at, mut addresses) = (&target.leader_api_addr.at, cluster_addresses(&own_address, target));
-        // On a machine with several nodes, the answer of this one would count for the target.
-        let is_own = core.node.api_addr().contains(&at.to_string()) || own_host.as_ref() == Some(at);
-        addresses.retain(|address| is_own || *address != own_address);
-        Target { name: target_address(target), addresses }
-    };
-    let targets = || {
-        // Only `current` starts a search.
-        let (has_searched, found) = (configured.has_searched(), configured.current());
-        has_searched.then(|| found.targets.iter().map(to_target).collect())
-    };
     tokio::select! {
         biased;
-        outcome = restore_or_join(core, argument, &targets) => outcome,
+        outcome = restore_or_join(core, argument) => outcome,
         never = configured.clone().run().then(|()| std::future::pending()) => never,
     }
 }
@@ -135,7 +141,7 @@ pub(super) async fn restore_with_targets(
 /// Tries all targets and members once, so that a starting member learns of a successor before it serves old data.
 async fn search_successor(node: &Node, configured: &JoinTargets) {
     let had_results = configured.has_searched();
-    futures_util::future::join(meet_targets(node, configured), node.exchange_copies()).await;
+    futures_util::future::join(meet_targets(node, configured), node.exchange_successors()).await;
     if !had_results {
         let searched = async {
             while !configured.has_searched() {
@@ -150,7 +156,9 @@ async fn search_successor(node: &Node, configured: &JoinTargets) {
 async fn meet_targets(node: &Node, configured: &JoinTargets) {
     let targets = all_targets(node, configured);
     let meeting: FuturesUnordered<_> = targets.iter().map(|target| discover_members(node, target)).collect();
-    meeting.collect::<()>().await;
+    let are_members: Vec<bool> = meeting.collect().await;
+    // The next search may find a node of another cluster.
+    node.raft.transport().set_has_vacancy(are_members.contains(&false) || configured.has_only_searches());
 }
 
 /// Returns the written, discovered and requested targets. Each call causes a search by `auto_join`.
@@ -158,13 +166,17 @@ fn all_targets(node: &Node, configured: &JoinTargets) -> Vec<RetryJoin> {
     [configured.current().targets, node.requested_targets()].concat()
 }
 
-/// Connects to the target's cluster port, whichever member is there, and learns the addresses in its address book.
-async fn discover_members(node: &Node, target: &RetryJoin) {
-    for address in cluster_addresses(&node.raft.transport().advertised_address(), target).into_iter().rev() {
-        if node.discover_member(&address).await {
-            return;
+/// Connects to the target's cluster port, whichever member is there, and learns the addresses in its address book. Returns
+/// whether a member has answered, which may be this node.
+async fn discover_members(node: &Node, target: &RetryJoin) -> bool {
+    let mut is_own = false;
+    for address in distinct_addresses(node, target).into_iter().rev() {
+        match node.discover_member(&address).await {
+            Ok(()) => return true,
+            Err(error) => is_own |= matches!(error, DialError::Itself(_)),
         }
     }
+    is_own
 }
 
 /// Asks all targets and uses the first challenge. Only an answer to the challenge shows whether it is valid, and that

@@ -33,6 +33,7 @@ use holdfast_backend::logical::Error;
 use holdfast_backup::log_archive::flush::{FormerWriter, flush_before_exit, flush_before_handover};
 use holdfast_backup::startup_restore::StartupOutcome;
 use holdfast_backup::undo::expire_undo_files;
+use holdfast_backup::yielded::save_after_yield;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::telemetry::Metrics;
@@ -199,6 +200,7 @@ impl Node {
         if config.storage.has_join_targets() {
             core.node.expect_to_join();
         }
+        join::share_targets(&core.node, &targets);
         core.node.set_has_search(!config.storage.auto_join.is_empty());
         let self_init = Arc::new(self_init::SelfInit::new(core.clone(), &config, targets.clone(), environment.clone()));
         let is_draining = Arc::new(AtomicBool::new(false));
@@ -248,13 +250,13 @@ impl Node {
         open(&http);
         tasks.extend([
             tokio::spawn(core.node.clone().follow_role()),
-            tokio::spawn(core.node.clone().watch_copies()),
             tokio::spawn(core.node.clone().run_seal_driver()),
             tokio::spawn(core.node.clone().watch_seals()),
             tokio::spawn(core.replication.clone().run()),
             tokio::spawn(join::run_join_loop(core.node.clone(), runtime.clone(), targets.clone())),
             tokio::spawn(Arc::clone(&self_init).run()),
             tokio::spawn(expire_undo_files(core.clone())),
+            tokio::spawn(save_after_yield(core.clone())),
         ]);
         if !config.storage.auto_join.is_empty() {
             tasks.push(tokio::spawn(targets.clone().run()));

@@ -17,6 +17,7 @@ use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_core::Core;
 use holdfast_node::state::UnsealedKeys;
+use holdfast_raft::snapshot::CheckpointReader;
 use holdfast_raft::state::{SetHash, State};
 
 /// Bytes that are written between two checks of the free disk space.
@@ -53,9 +54,20 @@ pub(super) async fn write_snapshot(
     path: &Path,
     keep_free: u64,
 ) -> Result<SnapshotFile> {
+    write_contents(core, Some(unsealed), open_checkpoint(core), path, keep_free).await
+}
+
+/// Like [`write_snapshot`], for any state of this node. Without keys, the file cannot prove its origin.
+pub(super) async fn write_contents(
+    core: &Core,
+    unsealed: Option<&UnsealedKeys>,
+    contents: impl Future<Output = Result<CheckpointReader>>,
+    path: &Path,
+    keep_free: u64,
+) -> Result<SnapshotFile> {
     let path = BackupPath::new(core, path);
     let file = path.create(FileOptions { truncate: true, ..FileOptions::WRITE }).await?;
-    let contents = open_checkpoint(core).await?;
+    let contents = contents.await?;
     let seal = SealDigest::of_record(&contents.get(schema::key(Kind::SealConfig, b"")).await?.unwrap_or_default());
     let (index, content) = (contents.checkpoint().manifest().meta.index(), contents.site().await?.content);
     let mut parts = stream_archive(core, unsealed, contents);

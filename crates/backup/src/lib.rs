@@ -29,6 +29,7 @@ pub mod startup_restore;
 #[cfg(test)]
 mod testing;
 pub mod undo;
+pub mod yielded;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -24,7 +24,7 @@ pub(crate) const PARTS: usize = 4;
 
 /// Returns a snapshot of the state. It contains all writes that were acknowledged before.
 pub(crate) async fn save_archive(core: &Core, unsealed: &UnsealedKeys) -> Result<Response> {
-    let rest = stream_archive(core, unsealed, open_checkpoint(core).await?);
+    let rest = stream_archive(core, Some(unsealed), open_checkpoint(core).await?);
     let raw = RawBody { content_type: "application/gzip", body: Bytes::new(), status: 200 };
     Ok(Response { raw: Some(raw), rest: Some(rest), ..Response::default() })
 }
@@ -38,13 +38,13 @@ pub(crate) async fn open_checkpoint(core: &Core) -> Result<CheckpointReader> {
 /// Returns the parts of an archive of `contents`. After a failure, they end before the archive does.
 pub(super) fn stream_archive(
     core: &Core,
-    unsealed: &UnsealedKeys,
+    unsealed: Option<&UnsealedKeys>,
     contents: CheckpointReader,
 ) -> mpsc::Receiver<Bytes> {
     let (parts, rest) = mpsc::channel(PARTS);
-    let (core, unsealed) = (core.clone(), unsealed.clone());
+    let (core, unsealed) = (core.clone(), unsealed.cloned());
     tokio::spawn(async move {
-        match send_archive(&core, &unsealed, contents, &parts).await {
+        match send_archive(&core, unsealed.as_ref(), contents, &parts).await {
             Err(error) if !parts.is_closed() => {
                 tracing::error!(%error, "reading a snapshot failed: the client's file is incomplete");
             }
@@ -57,7 +57,7 @@ pub(super) fn stream_archive(
 
 async fn send_archive(
     core: &Core,
-    unsealed: &UnsealedKeys,
+    unsealed: Option<&UnsealedKeys>,
     contents: CheckpointReader,
     parts: &mpsc::Sender<Bytes>,
 ) -> io::Result<()> {
@@ -104,8 +104,9 @@ async fn send_archive(
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
     let sums = writer.end_state();
-    let sealed = unsealed.keyring.seal(&core.runtime.entropy, SUMS_CONTEXT, sums.as_bytes());
-    parts.send(writer.finish(&sums, &sealed.into_bytes())).await.map_err(gone)?;
+    let sealed =
+        unsealed.map(|keys| keys.keyring.seal(&core.runtime.entropy, SUMS_CONTEXT, sums.as_bytes()).into_bytes());
+    parts.send(writer.finish(&sums, &sealed.unwrap_or_default())).await.map_err(gone)?;
     // An empty part marks the end. Without it the client gets an error.
     parts.send(Bytes::new()).await.map_err(gone)
 }
@@ -116,7 +117,7 @@ pub(crate) fn kind_names() -> std::collections::BTreeMap<u8, String> {
     kinds.chain([(schema::Kind::History as u8, history::NAME)]).map(|(kind, name)| (kind, name.to_string())).collect()
 }
 
-fn archive_meta(core: &Core, unsealed: &UnsealedKeys, contents: &CheckpointReader, extent: StateSize) -> Meta {
+fn archive_meta(core: &Core, unsealed: Option<&UnsealedKeys>, contents: &CheckpointReader, extent: StateSize) -> Meta {
     let meta = &contents.checkpoint().manifest().meta;
     let (index, term) = meta.applied.as_ref().map_or((0, 0), |id| (id.index, id.leader_id.term));
     let voters: Vec<_> = meta.membership.membership().voter_ids().collect();
@@ -129,6 +130,7 @@ fn archive_meta(core: &Core, unsealed: &UnsealedKeys, contents: &CheckpointReade
             json!({ "Suffrage": suffrage, "ID": member.label, "Address": member.address })
         })
         .collect();
+    let cluster_id = unsealed.map(|keys| keys.secrets.cluster.cluster_id.clone());
     Meta {
         id: format!("holdfast-{term}-{index}"),
         index,
@@ -139,7 +141,7 @@ fn archive_meta(core: &Core, unsealed: &UnsealedKeys, contents: &CheckpointReade
         holdfast: Some(HoldfastMeta {
             format: FORMAT,
             cluster_version: core.replication.data_version(),
-            cluster_id: unsealed.secrets.cluster.cluster_id.clone(),
+            cluster_id: cluster_id.or_else(|| Some(core.raft.identity().cluster()?.id)).unwrap_or_default(),
             keys: extent.keys,
             kinds: kind_names(),
         }),

@@ -7,14 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use crate::log_archive::startup::BackupChoices;
+use crate::log_archive::startup::{Backup, BackupChoices};
 use crate::receive::describe_origin;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::records::{codec, plain};
 use holdfast_core::Core;
 use holdfast_node::history::{Cause, Entry, History};
-use holdfast_node::relatives::founder::{FoundingGuard, FoundingState, RunningCluster, Target};
+use holdfast_node::relatives::founder::{FoundingGuard, FoundingState, Offer, RunningCluster};
 use holdfast_node::seal::ClusterKey;
 use holdfast_raft::command::{Batch, CommandBody, Write};
 
@@ -22,11 +22,8 @@ use holdfast_raft::command::{Batch, CommandBody, Write};
 /// and has not received or applied its data yet.
 const MARKER_FILE: &str = "restoring";
 
-/// By this file, an operator confirms an argument that was used before.
+/// By this file, an operator declares the silent `retry_join` targets lost.
 const PERMIT_FILE: &str = "restore-alone";
-
-/// Returns the `retry_join` targets; `None` while `auto_join` has no result yet.
-pub type TargetSource<'a> = &'a (dyn Fn() -> Option<Vec<Target>> + Sync);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartupOutcome {
@@ -52,18 +49,15 @@ const PROPOSAL_ATTEMPTS: usize = 12;
 /// If the backup is invalid, the disk fails, or the operator seems to expect other data than this node would serve.
 // An `async fn` would be compiled again, with the code of Raft that it awaits, by each crate that calls it.
 #[inline(never)]
-pub fn restore_or_join<'a>(
-    core: &'a Core,
-    argument: &'a Path,
-    targets: TargetSource<'a>,
-) -> BoxFuture<'a, Result<StartupOutcome>> {
+pub fn restore_or_join<'a>(core: &'a Core, argument: &'a Path) -> BoxFuture<'a, Result<StartupOutcome>> {
     Box::pin(async move {
         let (disk, marker) = (core.raft.disk(), core.raft.data_dir().join(MARKER_FILE));
+        let founding = FoundingGuard::new(&core.node);
         let is_resumed = disk.read_if_exists(&marker).await?.is_some();
         let outcome =
             match core.node.seal_config().await?.is_some() || core.raft.identity().cluster().is_some() && !is_resumed {
                 true => require_same_source(core, argument).await.map(|()| StartupOutcome::HasData)?,
-                false => restore_if_founder(core, argument, targets, &marker).await?,
+                false => restore_if_founder(core, argument, &founding, &marker).await?,
             };
         for file in [core.raft.data_dir().join(PERMIT_FILE), marker] {
             if disk.read_if_exists(&file).await?.is_some() {
@@ -106,34 +100,18 @@ async fn require_same_source(core: &Core, argument: &Path) -> Result<()> {
 async fn restore_if_founder(
     core: &Core,
     argument: &Path,
-    targets: TargetSource<'_>,
+    founding: &FoundingGuard<'_>,
     marker: &Path,
 ) -> Result<StartupOutcome> {
-    let founding = FoundingGuard::new(&core.node);
+    let (offer, backup) = find_offer(core, argument).await;
     // A node with a log cannot join a cluster.
-    let has_log = core.node.is_in_cluster() || core.raft.log_end().is_some();
-    if has_log {
+    if core.node.is_in_cluster() || core.raft.log_end().is_some() {
         founding.set(FoundingState::Founding);
-    } else if let Some(cluster) = founding.choose_founder(targets).await {
+    } else if let Some(cluster) = founding.choose_founder(offer, &core.raft.data_dir().join(PERMIT_FILE)).await? {
         return require_relative(core, argument, &cluster).await.map(|()| StartupOutcome::Joins);
     }
-    let backup = find_backups(core, argument).await?.into_only(core.runtime.clock.now())?;
+    let backup = backup?;
     let received = backup.receive(core).await?;
-    // Nobody may have ordered this restore, and the other nodes may only be slow to start.
-    let is_flag_used = received
-        .origin
-        .history
-        .iter()
-        .flat_map(|history| &history.entries)
-        .flat_map(|entry| &entry.source)
-        .any(|(used, _)| Path::new(used) == argument);
-    if is_flag_used
-        && !has_log
-        && let Some(cluster) = founding.choose_founder_among_all(targets, &core.raft.data_dir().join(PERMIT_FILE)).await
-    {
-        received.discard().await;
-        return require_relative(core, argument, &cluster).await.map(|()| StartupOutcome::Joins);
-    }
     core.runtime.trace.event("restore", format_args!("founding"));
     let identifier = backup.identifier(&received.origin);
     core.raft.disk().replace(marker, Bytes::new()).await?;
@@ -158,6 +136,25 @@ async fn restore_if_founder(
     let history = received.origin.continued_by(entry, &History::default());
     core.raft.restore(received.stage(Some(&history)).await?, true).await?;
     Ok(StartupOutcome::Restored)
+}
+
+/// Returns the backup of this node, and what the other nodes compare with theirs.
+async fn find_offer(core: &Core, argument: &Path) -> (Offer, Result<Backup>) {
+    let mut without_backup = Offer::Nothing;
+    let found = async {
+        let choices = find_backups(core, argument).await?;
+        if choices.has_local_choice() {
+            without_backup = Offer::Unclear;
+        }
+        let backup = choices.into_only(core.runtime.clock.now())?;
+        let origin = backup.origin().await?;
+        Ok::<_, Error>((Offer::Backup(origin.cluster_id.clone(), backup.last_index(&origin)), Ok(backup)))
+    };
+    let found = found.await;
+    found.unwrap_or_else(|error| {
+        tracing::warn!(%error, "-restore: this node has no backup to restore");
+        (without_backup, Err(error))
+    })
 }
 
 /// Refuses to join a cluster that has nothing to do with the backup. Without a readable backup the node joins, because the
@@ -249,11 +246,11 @@ mod tests {
         let ((lost, unsealed), core) = (initialized_core().await, empty_core().await);
         let path = Path::new("/data/saved.snap");
         core.runtime.disk.replace(path, save_snapshot(&lost, &unsealed).await).await.unwrap();
-        assert_eq!(restore_or_join(&core, path, &|| Some(Vec::new())).await, Ok(StartupOutcome::Restored));
+        assert_eq!(restore_or_join(&core, path).await, Ok(StartupOutcome::Restored));
         let seal = core.node.seal_config().await.unwrap();
         assert!(seal.is_some() && seal == lost.node.seal_config().await.unwrap(), "the old shares unseal the node");
         let epoch = core.raft.state().epoch();
-        assert_eq!(restore_or_join(&core, path, &|| Some(Vec::new())).await, Ok(StartupOutcome::HasData));
+        assert_eq!(restore_or_join(&core, path).await, Ok(StartupOutcome::HasData));
         assert_eq!(core.raft.state().epoch(), epoch);
         lost.raft.stop().await;
         core.raft.stop().await;

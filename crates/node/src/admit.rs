@@ -252,9 +252,7 @@ impl Node {
                 }),
             );
         }
-        self.serve_copy_reports();
-        self.serve_relative_questions();
-        crate::relatives::removed::postpone_notices(self);
+        self.serve_relatives();
         let this = self.clone();
         transport.on_removed(Arc::new(move |incarnation| this.removal_index(incarnation)));
     }

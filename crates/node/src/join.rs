@@ -182,18 +182,14 @@ impl Node {
         !self.raft.has_leader()
     }
 
-    /// Connects to the member at a cluster address. Returns whether there is one.
-    pub async fn discover_member(&self, address: &str) -> bool {
-        self.add_successor_target(address);
+    /// Connects to the member at a cluster address.
+    ///
+    /// # Errors
+    /// If no other member answers there.
+    pub async fn discover_member(&self, address: &str) -> Result<(), DialError> {
         let found = self.raft.transport().discover_peer(address).await;
-        let is_stranger = match &found {
-            Ok(card) => !self.raft.member_map().contains_key(&card.grant.incarnation),
-            Err(error) => matches!(error, DialError::Refused(_) | DialError::TooOld(_)),
-        };
-        self.relatives.set_stranger(address, is_stranger);
-        let is_postponing = matches!(found, Err(DialError::Retry(_)));
-        crate::relatives::recoveries::set_postponing(self, address, is_postponing);
-        found.is_ok()
+        crate::relatives::record_answer(self, address, found.as_ref().map(|card| card.grant.incarnation)).await;
+        found.map(drop)
     }
 
     /// Returns whether this node still needs a challenge.

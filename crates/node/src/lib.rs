@@ -23,7 +23,6 @@
 pub mod admit;
 pub mod audit;
 pub mod autopilot;
-mod copies;
 pub mod discovery;
 pub mod health;
 pub mod history;
@@ -108,7 +107,6 @@ pub struct NodeInner {
     proof: health::probe::Proof,
     links: health::reachability::MemberLinks,
     members: members::MemberTracker,
-    copies: copies::CopyTracker,
     relatives: relatives::Relatives,
     joining: join::JoinTracker,
     unsealing: shares::UnsealState,
@@ -173,7 +171,6 @@ impl Node {
             proof: health::probe::Proof::default(),
             links: health::reachability::MemberLinks::default(),
             members: members::MemberTracker::default(),
-            copies: copies::CopyTracker::default(),
             relatives: relatives::Relatives::default(),
             joining: join::JoinTracker::default(),
             unsealing: shares::UnsealState::default(),

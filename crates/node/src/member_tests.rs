@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::Node;
 use crate::autopilot::{Config, is_stable};
-use crate::relatives::founder::{FoundingGuard, Target};
+use crate::relatives::founder::{FoundingGuard, Offer, Target};
 use crate::state::UnsealedKeys;
 use crate::testing::{self, request};
 use holdfast_backend::logical::Error;
@@ -382,7 +382,7 @@ async fn health_names_a_refusal_only_on_a_node_without_a_leader() {
     stranger.join_own_cluster(&other, &secrets.cluster_key).await.unwrap();
     let address = |node: &Node| node.raft.transport().advertised_address();
     for (from, to) in [(&stranger, active), (active, &stranger)] {
-        assert!(!from.discover_member(&address(to)).await);
+        assert!(from.discover_member(&address(to)).await.is_err());
         assert_eq!(from.raft.transport().refusals().len(), 1);
     }
     let reason = stranger.health().reason;
@@ -402,8 +402,9 @@ async fn a_new_member_that_has_not_applied_a_restore_keeps_and_reports_the_key_o
 
     let empty = start(&cluster.runtime, &MemDisk::new(), "c").await;
     let address = member.raft.transport().advertised_address();
-    let targets = || Some(vec![Target { name: "b".into(), addresses: vec![address.clone()] }]);
-    let running = FoundingGuard::new(&empty).choose_founder(&targets).await.expect("a running cluster");
+    empty.set_target_source(Box::new(move |_| vec![Target { name: "b".into(), addresses: vec![address.clone()] }]));
+    let running = FoundingGuard::new(&empty).choose_founder(Offer::Nothing, "/no-permit".as_ref()).await;
+    let running = running.unwrap().expect("a running cluster");
     assert!(running.keys.contains(&backup_key));
 
     member.load_cluster_state().await.unwrap();

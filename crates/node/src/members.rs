@@ -368,18 +368,15 @@ impl Node {
         Ok(found.filter(|(.., replaced)| !replaced.keys.is_empty()).map(|(_, id, _)| id).collect())
     }
 
-    /// Loads the recorded copies, and the grants by which this node proves to members of an old cluster that this cluster
+    /// Loads the records about relatives, and the grants by which this node proves to members of an old cluster that this cluster
     /// has restored its snapshot.
     pub(crate) async fn load_lineage(&self) -> Result<()> {
         let own = self.raft.identity().incarnation();
         let found = self.replaced_clusters().await?;
-        found.iter().for_each(|(_, name, _)| self.copies.load_record(name));
-        let service = crate::relatives::service_record(self).await?;
-        crate::relatives::removed::load_record(self, service.as_ref());
-        let stopped_by = service.and_then(|record| record.stopped_by);
-        // A mistake must not pass as the successor when its original restarts.
-        let found = found.into_iter().filter(|_| stopped_by.is_none());
-        self.set_stopped_by(stopped_by.as_deref());
+        let names: Vec<&str> = found.iter().map(|(_, name, _)| name.as_str()).collect();
+        let standing = crate::relatives::load(self, &names).await?;
+        // A stopped copy must not pass as the successor when its original restarts.
+        let found = found.into_iter().filter(|_| standing != crate::relatives::Standing::Stopped);
         let grants = found.filter_map(|(_, id, succeeded)| {
             Some((id, succeeded.grants.into_iter().find(|grant| grant.incarnation == own)?))
         });

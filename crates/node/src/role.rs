@@ -139,7 +139,7 @@ impl Node {
             }
             hold_point("activation").await;
             let unsealed = self.require_unsealed().await?;
-            relatives::check_before_service(self, &unsealed, term).await?;
+            relatives::check_before_service(self, term).await?;
             self.prepare_succession(&unsealed).await
         };
         let began = self.runtime.clock.boot();

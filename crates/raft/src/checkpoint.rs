@@ -16,7 +16,14 @@ impl Raft {
     /// # Errors
     /// If there is no leader, or no space.
     pub async fn checkpoint_now(&self) -> Result<crate::snapshot::Checkpoint, String> {
-        let index = self.read_index().await.map_err(|error| error.to_string())?;
+        self.checkpoint_at(self.read_index().await.map_err(|error| error.to_string())?).await
+    }
+
+    /// Returns a checkpoint with all entries up to `index`, which this node has applied. It needs no quorum.
+    ///
+    /// # Errors
+    /// If the disk fails or is full.
+    pub async fn checkpoint_at(&self, index: u64) -> Result<crate::snapshot::Checkpoint, String> {
         let failures = self.state().checkpoints_without_space();
         let taken = async {
             loop {

@@ -5,7 +5,7 @@
 //! The snapshot contains the old cluster's key. As soon as the new cluster is unsealed, its active node uses that key
 //! to sign a grant of the old cluster for each member of the new one. When a node of the old cluster finds these
 //! members among its `retry_join` targets, they prove with these grants that they have restored its snapshot. The node
-//! obeys only if its own cluster does not serve (`node/copies/`).
+//! obeys only if its own cluster does not serve (`node/relatives/`).
 
 use bytes::Bytes;
 use ed25519_dalek::SigningKey;
@@ -36,7 +36,7 @@ impl Record for ReplacedCluster {
 /// Under `Kind::Lineage`: the name of the [`ServiceRecord`].
 pub const SERVICE: &str = "service";
 
-/// Since when a cluster serves. Clusters with the same cluster key compare these records (`node/relatives/`).
+/// The origin of a cluster, which it compares with that of its relatives (`node/relatives/`). Only release 0.5.0 reads the times.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceRecord {
     /// The cluster's id, or a random id after a recovery without a quorum.
@@ -44,11 +44,10 @@ pub struct ServiceRecord {
     /// The public cluster key to which the times belong; `None` until a recovered cluster serves.
     pub key: Option<PublicKey>,
     pub first_served: UnixTime,
-    /// The end of the last break.
     pub serves_since: UnixTime,
-    /// The foundings of relatives that were started beside this cluster by mistake.
+    /// The foundings of the relatives that the cluster has outlived under release 0.5.0 or earlier.
     pub mistakes: Vec<String>,
-    /// The relative beside which this cluster was started by mistake.
+    /// The relative for which this cluster has stopped.
     pub stopped_by: Option<String>,
     /// The last log index before a recovery, and its time, until the history has them.
     pub recovery: Option<(u64, UnixTime)>,

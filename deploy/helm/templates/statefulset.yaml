@@ -74,28 +74,6 @@ spec:
               {{- include "server" . | nindent 14 }}
       securityContext:
         {{- include "pod" . | nindent 8 }}
-      {{- if .Values.restore }}
-      # Pods that cannot resolve each other's names would each restore a cluster. So a server starts only when DNS has its
-      # address, and the caches, which usually keep an answer for 30 seconds, have forgotten the earlier ones.
-      initContainers:
-        - name: wait-for-dns
-          image: {{ include "image" . }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args:
-            - sh
-            - -c
-            - |
-              echo "waiting until DNS has the address $POD_IP for {{ .Release.Name }}-internal"
-              until getent ahosts {{ .Release.Name }}-internal | grep -q "^$POD_IP "; do sleep 1; done
-              sleep 30
-          env:
-            - name: POD_IP
-              valueFrom: { fieldRef: { fieldPath: status.podIP } }
-          securityContext:
-            {{- include "container" . | nindent 12 }}
-          resources:
-            {{- toYaml .Values.resources | nindent 12 }}
-      {{- end }}
       containers:
         - name: vault
           image: {{ include "image" . }}

@@ -98,8 +98,9 @@ pub enum ClusterChange {
     Recover(usize),
     /// Lets a wiped node start as a rehearsal of this snapshot. Only the simulator can do this.
     Rehearse(usize, bytes::Bytes),
-    /// Lets a wiped node start with `-restore` of this snapshot. Only the simulator can do this.
-    Restore(usize, bytes::Bytes),
+    /// Lets a wiped node start with `-restore` of this snapshot, and says whether its silent targets are lost. Only the
+    /// simulator can do this.
+    Restore(usize, bytes::Bytes, bool),
     /// Sets whether the node's configuration has `retry_join` from its next start until it is wiped.
     SetTargets(usize, bool),
     /// Starts the host of the bucket, unless it runs. Only the simulator has one.
@@ -166,7 +167,7 @@ impl fmt::Display for ClusterChange {
             ClusterChange::Upgrade(it) => write!(f, "upgrade {}", node(it)),
             ClusterChange::Rehearse(it, _) => write!(f, "rehearse {}", node(it)),
             ClusterChange::SetTargets(it, has_targets) => write!(f, "targets {} {has_targets}", node(it)),
-            ClusterChange::Restore(it, _) => write!(f, "restore {}", node(it)),
+            ClusterChange::Restore(it, ..) => write!(f, "restore {}", node(it)),
             ClusterChange::Break(it, dependency, failure) => {
                 write!(f, "break {} {} {}", node(it), dependency.name, failure.name())
             }

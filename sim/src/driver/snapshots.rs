@@ -250,7 +250,7 @@ impl Driver {
         self.cluster.apply_change(ClusterChange::Wipe(node)).await?;
         self.note_foreign_backups(node);
         self.cluster.trace_event(format_args!("{NEW_CLUSTER}n{}", node + 1));
-        self.cluster.apply_change(ClusterChange::Restore(node, snapshot)).await?;
+        self.cluster.apply_change(ClusterChange::Restore(node, snapshot, !is_copy)).await?;
         // With targets, the node would join the serving cluster.
         self.cluster.apply_change(ClusterChange::SetTargets(node, !is_copy)).await?;
         for _ in 0..self.draw.index(3) {
@@ -273,12 +273,14 @@ impl Driver {
         for &node in nodes {
             self.cluster.apply_change(ClusterChange::Wipe(node)).await?;
             self.note_foreign_backups(node);
-            self.cluster.apply_change(ClusterChange::Restore(node, snapshot.clone())).await?;
+            let lacks_nodes = nodes.len() < self.scenario.sites.nodes(self.cluster.primary()).count();
+            let is_alone = lacks_nodes && node == nodes[0];
+            self.cluster.apply_change(ClusterChange::Restore(node, snapshot.clone(), is_alone)).await?;
         }
         for &node in nodes {
             self.cluster.apply_change(ClusterChange::Start(node)).await?;
             if self.draw.one_in(2) {
-                tokio::time::sleep(self.draw.duration(&(Duration::ZERO..Duration::from_secs(6)))).await;
+                tokio::time::sleep(self.draw.duration(&(Duration::ZERO..Duration::from_secs(15)))).await;
             }
         }
         let end = tokio::time::Instant::now() + WITHIN;

@@ -62,10 +62,13 @@ pub async fn wipe(node: &NodeStorage<'_>) -> io::Result<()> {
     preserve_other_disks(node, || node.disk.wipe()).await
 }
 
-/// Writes the snapshot with which `server -restore` starts a node.
-pub async fn prepare_restore(node: &NodeStorage<'_>, snapshot: bytes::Bytes) -> io::Result<()> {
+/// Writes the snapshot with which `server -restore` starts a node, and the file that lets it restore alone.
+pub async fn prepare_restore(node: &NodeStorage<'_>, snapshot: bytes::Bytes, is_alone: bool) -> io::Result<()> {
     let disk = node.disk.disk();
     disk.create_dir_all(Path::new(DATA)).await?;
+    if is_alone {
+        disk.replace(&Path::new(DATA).join("restore-alone"), bytes::Bytes::new()).await?;
+    }
     disk.replace(Path::new(RESTORE_FILE), snapshot).await
 }
 
@@ -83,7 +86,7 @@ pub async fn set_targets(node: &NodeStorage<'_>, has_targets: bool) -> io::Resul
 
 /// Writes the snapshot and the marker with which `server -restore -rehearsal` starts a node.
 pub async fn prepare_rehearsal(node: &NodeStorage<'_>, snapshot: bytes::Bytes) -> io::Result<()> {
-    prepare_restore(node, snapshot).await?;
+    prepare_restore(node, snapshot, false).await?;
     node.disk.disk().replace(&Path::new(DATA).join("rehearsal"), bytes::Bytes::new()).await
 }
 

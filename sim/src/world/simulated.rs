@@ -676,8 +676,8 @@ impl Cluster for SimCluster {
                 ClusterChange::Rehearse(node, snapshot) => {
                     damage::prepare_rehearsal(&nodes[node].storage(), snapshot).await.map_err(failed)?
                 }
-                ClusterChange::Restore(node, snapshot) => {
-                    damage::prepare_restore(&nodes[node].storage(), snapshot).await.map_err(failed)?
+                ClusterChange::Restore(node, snapshot, is_alone) => {
+                    damage::prepare_restore(&nodes[node].storage(), snapshot, is_alone).await.map_err(failed)?
                 }
                 ClusterChange::SetTargets(node, has_targets) => {
                     damage::set_targets(&nodes[node].storage(), has_targets).await.map_err(failed)?

@@ -25,6 +25,12 @@ pub(super) fn restore_at_start(node: &mut Node, snapshot: &Path) {
     node.wait_for_api();
 }
 
+/// Lets the node restore without its silent targets.
+pub(crate) fn declare_targets_lost(node: &Node) {
+    std::fs::create_dir_all(node.data_dir()).expect("a folder");
+    std::fs::write(node.data_dir().join("restore-alone"), "").expect("a file");
+}
+
 /// A node that has found a cluster restores nothing, and refuses init.
 pub(super) fn remove_targets(node: &Node) {
     let config = std::fs::read_to_string(node.config_path()).expect("a file");
@@ -114,6 +120,7 @@ fn returning_nodes_obey_a_successor_and_keep_their_data() {
     assert!(cluster.put(0, "newest", "kept"));
     cluster.nodes[..2].iter_mut().for_each(Node::kill);
     move_data_aside(&mut cluster.nodes[2]);
+    declare_targets_lost(&cluster.nodes[2]);
     restore_at_start(&mut cluster.nodes[2], &snapshot);
     cluster.unseal(&cluster.nodes[2]);
     poll_until("the successor serves", 30, || cluster.put(2, "recovered", "yes").then_some(()));
@@ -131,9 +138,40 @@ fn returning_nodes_obey_a_successor_and_keep_their_data() {
     assert!(!is_raised(&cluster, 2, "vault_core_original_running"));
     assert!(request_join(&cluster.nodes[2]).starts_with("200"));
 
-    cluster.nodes[2].kill();
+    let saved = cluster.nodes[0].data_dir().join("yielded.snap");
+    poll_until("the sealed node has saved its data", 60, || saved.exists().then_some(()));
+    let kept = cluster.folder.path().join("kept.snap");
+    std::fs::copy(&saved, &kept).expect("a file");
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    for node in &cluster.nodes[..2] {
+        std::fs::remove_file(node.data_dir().join("yielded")).expect("a file");
+    }
     restart_quorum(&mut cluster);
     assert_eq!(poll_until("the old cluster serves", 30, || cluster.read(0, "newest")), "kept");
+
+    poll_until("the node deletes the file", 30, || (!saved.exists()).then_some(()));
+    let mut spare = Cluster::prepare(1, &Default::default());
+    (spare.shares, spare.threshold, spare.root) = (cluster.shares.clone(), cluster.threshold, cluster.root.clone());
+    restore_at_start(&mut spare.nodes[0], &kept);
+    spare.unseal_all();
+    assert_eq!(poll_until("the saved data", 30, || spare.read(0, "newest")), "kept");
+}
+
+#[test]
+fn a_spare_machine_at_a_target_does_not_stop_a_cluster_that_restarts() {
+    let (mut cluster, mut spare) = (Cluster::start_ready(2), Cluster::prepare(1, &Default::default()));
+    restore_at_start(&mut spare.nodes[0], &save_snapshot(&cluster));
+    cluster.unseal(&spare.nodes[0]);
+    poll_until("the spare serves", 30, || (spare.nodes[0].health() == 200).then_some(()));
+    assert!(cluster.put(0, "app", "later"));
+    let target = format!("retry_join {{ leader_api_addr = \"{}\" }}\n retry_join", spare.nodes[0].address());
+    for node in &cluster.nodes {
+        let config = std::fs::read_to_string(node.config_path()).expect("a file");
+        std::fs::write(node.config_path(), config.replace("retry_join", &target)).expect("a file");
+    }
+    restart_quorum(&mut cluster);
+    assert_eq!(poll_until("the cluster serves", 30, || cluster.read(0, "app")), "later");
+    poll_until("it reports the spare", 60, || is_raised(&cluster, 0, "vault_core_copy_running").then_some(()));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_base::runtime::{Runtime, UnixTime};
 use serde_json::{Value, json};
 
-use super::copies::save_snapshot;
+use super::copies::{declare_targets_lost, save_snapshot};
 use crate::support::cloud::{Moto, Relay};
 use crate::support::cluster::kv2_mount_body;
 use crate::support::network::SmallDisk;
@@ -238,6 +238,7 @@ fn a_lost_cluster_returns_from_the_bucket() {
         std::fs::write(path, bytes).expect("a file");
     }
     let mut writes = writer.finish();
+    declare_targets_lost(&cluster.nodes[0]);
     spawn_restore(&mut cluster.nodes[0], &copy, "latest", &[]);
     cluster.nodes[0].wait_for_api();
     cluster.nodes[1..].iter_mut().for_each(Node::start);

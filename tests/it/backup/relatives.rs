@@ -124,6 +124,48 @@ fn a_forgotten_flag_waits_for_a_cluster_without_a_leader() {
     assert_eq!(poll_until("a read", 60, || cluster.read(2, "app")), "later");
 }
 
+/// Starts all nodes without their data, each with the latest backup of its own folder `backups`.
+fn spawn_from_own_folders(cluster: &mut Cluster) {
+    cluster.nodes.iter_mut().for_each(move_data_aside);
+    cluster.nodes.iter_mut().for_each(|node| spawn_with_restore(node, "backups@latest"));
+}
+
+/// Lets a schedule of `cluster` write a snapshot into the folder `backups` of a node.
+fn back_up_into(cluster: &Cluster, node: &Node) {
+    let (folder, path) = (node.folder.join("backups"), format!("sys/storage/raft/snapshot-auto/config/{}", node.name));
+    let schedule = json!({ "interval": "1s", "verify_interval": 0, "storage_type": "local", "local_max_space": 0, "path_prefix": folder });
+    post(cluster, &path, &schedule);
+    let is_snapshot = |entry: std::fs::DirEntry| entry.path().extension().is_some_and(|ending| ending == "snap");
+    poll_until("a snapshot", 30, || std::fs::read_dir(&folder).ok()?.flatten().any(is_snapshot).then_some(()));
+    cluster.active().http("DELETE", &path, &cluster.root, &json!(null));
+}
+
+#[test]
+fn the_node_with_the_newest_backup_restores() {
+    let mut cluster = Cluster::start_ready(3);
+    // The third node has never led, and the node with the older backup starts first.
+    for node in 0..2 {
+        assert!(cluster.put(0, "app", &node.to_string()));
+        back_up_into(&cluster, &cluster.nodes[node]);
+    }
+    spawn_from_own_folders(&mut cluster);
+    cluster.nodes.iter_mut().for_each(Node::wait_for_api);
+    assert!(cluster.nodes[1].log().contains("the new cluster starts from"));
+    cluster.unseal(&cluster.nodes[1]);
+    assert_eq!(poll_until("a read", 30, || cluster.read(1, "app")), "1");
+}
+
+#[test]
+fn nodes_with_the_backups_of_different_clusters_restore_nothing() {
+    let (mut cluster, other) = (Cluster::start_ready(2), Cluster::start_ready(1));
+    back_up_into(&cluster, &cluster.nodes[0]);
+    back_up_into(&other, &cluster.nodes[1]);
+    spawn_from_own_folders(&mut cluster);
+    let refuses = |node: &&Node| node.log().contains("are from another cluster than those here");
+    poll_until("a refusal", 60, || cluster.nodes.iter().find(refuses));
+    assert!(cluster.nodes.iter().all(|node| !node.log().contains("-restore: reading a snapshot")));
+}
+
 #[test]
 fn a_corrected_argument_is_not_ignored() {
     let mut cluster = Cluster::start_ready(1);
@@ -185,6 +227,9 @@ fn of_two_recovered_nodes_only_one_serves() {
     }
     poll_until("the second one stops", 60, || (cluster.nodes[1].health() == 530).then_some(()));
     assert!(cluster.put(0, "app", "first"));
+    let saved = cluster.nodes[1].data_dir().join("yielded.snap");
+    poll_until("it has saved its data", 60, || saved.exists().then_some(()));
+    run(&cluster, 0, &format!("operator raft snapshot load {}", saved.display()));
 
     // It stays stopped, until the operator chooses it.
     cluster.nodes[..2].iter_mut().for_each(Node::kill);
@@ -194,7 +239,6 @@ fn of_two_recovered_nodes_only_one_serves() {
     cluster.nodes[1].kill();
     run_raft_recover(&cluster.nodes[1]);
     cluster.nodes[1].start();
-    poll_until("it has applied its recovery", 30, || (cluster.nodes[1].health() == 503).then_some(()));
     cluster.unseal(&cluster.nodes[1]);
     poll_until("it serves", 30, || cluster.put(1, "app", "second").then_some(()));
 }

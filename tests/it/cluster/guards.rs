@@ -6,8 +6,9 @@ use std::process::Command;
 use serde_json::json;
 
 use super::quorum_recovery::recover;
+use crate::backup::copies::{declare_targets_lost, move_data_aside};
 use crate::support::node::list_tree;
-use crate::support::{Cluster, Node, poll_until};
+use crate::support::{Cluster, Node, assert_contains_all, poll_until};
 
 fn copy_disk(node: &Node, to: &Path) {
     node.pause();
@@ -166,7 +167,6 @@ fn an_abandoned_recovery_yields_to_the_serving_majority() {
     assert_eq!(recover(&cluster.nodes[0]).0, Some(0));
     let stops = cluster.nodes[0].log().matches("this cluster has stopped").count();
     cluster.nodes[0].start();
-    poll_until("the node has applied its recovery", 60, || (cluster.nodes[0].health() == 503).then_some(()));
     cluster.unseal(&cluster.nodes[0]);
     assert_served(&cluster, &[0], "old");
     assert_eq!(cluster.nodes[0].log().matches("this cluster has stopped").count(), stops);
@@ -192,6 +192,8 @@ fn a_frozen_original_yields_to_its_restored_successor() {
     cluster.nodes[0].pause();
     let frozen = std::time::Instant::now();
     spawn_empty(&mut cluster.nodes[1], &flag);
+    cluster.nodes[1].wait_for_log(&["restore-alone"]);
+    declare_targets_lost(&cluster.nodes[1]);
     cluster.nodes[1].wait_for_log(&["restoring alone"]);
     cluster.nodes[1].wait_for_log(&["server started"]);
     cluster.unseal(&cluster.nodes[1]);
@@ -212,25 +214,16 @@ fn a_frozen_original_yields_to_its_restored_successor() {
 }
 
 #[test]
-fn a_used_restore_flag_waits_for_the_other_nodes_or_for_the_operator() {
+fn a_forgotten_restore_flag_waits_for_the_other_nodes_or_for_the_operator() {
     let mut cluster = Cluster::start_ready(3);
-    let flag = save_latest(&cluster);
-    cluster.nodes.iter_mut().for_each(Node::kill);
-    cluster.nodes.iter_mut().for_each(|node| spawn_empty(node, &flag));
-    let founder = poll_until("a node restores", 30, || {
-        cluster.nodes.iter().position(|node| node.log().contains("restoring a snapshot"))
-    });
-    cluster.nodes.iter_mut().for_each(Node::wait_for_api);
-    (0..3).for_each(|step| cluster.unseal(&cluster.nodes[(founder + step) % 3]));
-    cluster.wait_for_voters(3);
     write(&cluster, 0, "saved");
-    save_latest(&cluster);
+    let flag = save_latest(&cluster);
     write(&cluster, 0, "later");
     for (node, expected) in [(0, "later"), (1, "saved")] {
         assert_served(&cluster, &[0, 1, 2], "later");
         cluster.nodes.iter_mut().for_each(Node::kill);
         spawn_empty(&mut cluster.nodes[node], &flag);
-        cluster.nodes[node].wait_for_log(&["the flag may be left over"]);
+        cluster.nodes[node].wait_for_log(&["which may have newer data"]);
         let permit = cluster.nodes[node].data_dir().join("restore-alone");
         match expected {
             "later" => start_and_unseal(&mut cluster, &[1, 2]),
@@ -240,6 +233,29 @@ fn a_used_restore_flag_waits_for_the_other_nodes_or_for_the_operator() {
         cluster.unseal(&cluster.nodes[node]);
         assert_served(&cluster, &[node], expected);
     }
+}
+
+#[test]
+fn init_is_refused_beside_a_member_but_not_beside_a_silent_target() {
+    let mut cluster = Cluster::start_ready(3);
+    cluster.nodes[1..].iter_mut().for_each(move_data_aside);
+    cluster.nodes[0].kill();
+    cluster.nodes.iter_mut().for_each(Node::start);
+    let init = |node: &Node| node.http("PUT", "sys/init", "", &json!({ "secret_shares": 1, "secret_threshold": 1 }));
+    let refusal = init(&cluster.nodes[1]).status_and_body();
+    assert_contains_all(&refusal, &["400", &cluster.nodes[0].address(), "has a cluster"]);
+    assert_eq!(cluster.nodes[1].get("sys/init", "").ok()["initialized"], false);
+
+    // Of two requests at once, one founds the cluster.
+    cluster.nodes[0].pause();
+    let mut statuses = std::thread::scope(|scope| {
+        [1, 2]
+            .map(|node| &cluster.nodes[node])
+            .map(|node| scope.spawn(move || init(node).status))
+            .map(|it| it.join().expect("a status"))
+    });
+    statuses.sort_unstable();
+    assert_eq!(statuses, [200, 400]);
 }
 
 #[test]
@@ -308,7 +324,7 @@ fn a_cleaner_of_log_files_takes_no_data() {
 }
 
 #[test]
-fn a_majority_that_has_yielded_yields_again_after_a_power_cut() {
+fn a_majority_that_has_yielded_stays_out_after_a_power_cut() {
     let mut cluster = stop_and_recover(&[0]);
     start_and_unseal(&mut cluster, &[0]);
     write(&cluster, 0, "new");
@@ -317,11 +333,11 @@ fn a_majority_that_has_yielded_yields_again_after_a_power_cut() {
         poll_until("the old member yields", 60, || node.data_dir().join("yielded").exists().then_some(()));
     }
     cluster.nodes.iter_mut().for_each(Node::kill);
-    start_and_unseal(&mut cluster, &[1, 2]);
-    assert_served(&cluster, &[1], "old");
+    for node in &mut cluster.nodes[1..] {
+        node.start();
+        wait_for_reason(node, "without the file `yielded`");
+    }
     start_and_unseal(&mut cluster, &[0]);
     assert_served(&cluster, &[0], "new");
-    poll_until("the old majority stops", 90, || {
-        cluster.nodes[1..].iter().all(|node| node.health() == 530).then_some(())
-    });
+    assert_eq!([1, 2].map(|node| cluster.nodes[node].health()), [530, 530]);
 }

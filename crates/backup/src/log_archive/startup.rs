@@ -119,6 +119,11 @@ impl BackupChoices {
         Ok(BackupChoices { base: base.trim_end_matches('/').into(), backups, files })
     }
 
+    /// Returns whether the argument names a directory with backups, which the other nodes may not see.
+    pub(crate) fn has_local_choice(&self) -> bool {
+        !self.base.is_empty() && !is_url(Path::new(&self.base)) && !self.backups.is_empty()
+    }
+
     /// Returns the origins of all backups that can be read.
     pub(crate) async fn origins(&self) -> Vec<BackupOrigin> {
         let mut origins = Vec::new();
@@ -262,6 +267,14 @@ impl Backup {
             Content::File(..) => None,
             Content::Snapshot(_, time, _) => *time,
             Content::Archive(_, plan) => Some(plan.time),
+        }
+    }
+
+    /// Returns the last log index that the backup has. `origin` is its own.
+    pub(crate) fn last_index(&self, origin: &BackupOrigin) -> u64 {
+        match &self.content {
+            Content::Archive(_, plan) => plan.segments.last().map_or(origin.index, |(name, _)| name.last),
+            Content::File(..) | Content::Snapshot(..) => origin.index,
         }
     }
 

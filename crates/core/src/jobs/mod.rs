@@ -306,7 +306,6 @@ async fn run_paced_jobs(core: &Core, unsealed: &UnsealedKeys, term: u64, round: 
 async fn run_membership_jobs(core: &Core, unsealed: &UnsealedKeys, term: u64, round: &mut RoundResult) {
     round.add(core.node.finish_removals(unsealed).await);
     round.add(core.node.sign_old_cluster_grants(unsealed).await);
-    round.add(core.node.record_copies(unsealed).await.map(|()| false));
     round.add(core.node.record_finished_seals(unsealed).await.map(|()| false));
     round.add(core.node.remove_dead_member(unsealed, term).await);
     round.add(core.node.promote_learners(unsealed).await);

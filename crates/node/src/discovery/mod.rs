@@ -140,6 +140,11 @@ impl JoinTargets {
         self.0.searches.iter().all(|search| lock(&search.result).failure.as_deref() != Some(NOT_RUN))
     }
 
+    /// Returns whether all targets come from searches.
+    pub fn has_only_searches(&self) -> bool {
+        self.0.written.is_empty() && !self.0.searches.is_empty()
+    }
+
     /// Carries out the searches that [`JoinTargets::current`] asks for, until the node stops.
     pub async fn run(self) {
         join_all(self.0.searches.iter().map(|search| self.0.refresh_on_demand(search))).await;

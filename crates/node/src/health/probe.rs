@@ -117,9 +117,9 @@ pub(crate) async fn run(node: &Node) {
     loop {
         let pause = tokio::time::sleep(RETRY_PAUSE);
         let record_results = async {
-            while let Some(result) = running.next().await {
+            while let Some((began, result)) = running.next().await {
                 if Result::is_ok(&result) {
-                    node.relatives.set_last_service(Some(node.runtime.clock.boot()));
+                    crate::relatives::record_service(node, began);
                 }
                 record_result(node, result);
             }
@@ -133,7 +133,6 @@ pub(crate) async fn run(node: &Node) {
         crate::relatives::freeze::detect_freeze(node);
         if node.cached_secrets().is_none() || node.raft.fault().is_some() {
             running.clear();
-            node.relatives.set_last_service(None);
             log.missing_since = None;
             continue;
         }
@@ -143,7 +142,7 @@ pub(crate) async fn run(node: &Node) {
         let is_new_leader = std::mem::replace(&mut probed_leader, leader) != leader;
         if is_new_leader || Instant::now() >= due || has_failed && running.is_empty() {
             due = Instant::now() + interval(timing);
-            running.push(probe(node));
+            running.push(async { (node.runtime.clock.boot(), probe(node).await) });
         }
         log.update(node, proof);
     }
@@ -183,7 +182,7 @@ async fn within_deadline(node: &Node, steps: impl Future<Output = Result<(), Err
     timeout(deadline(node.raft.timing()), steps).await.unwrap_or_else(|_| Err(Error::Unavailable(NO_ANSWER.into())))
 }
 
-async fn ask_leader(node: &Node) -> Result<(), ProbeError> {
+pub(crate) async fn ask_leader(node: &Node) -> Result<(), ProbeError> {
     let leader = node.leader_peer().ok_or(ProbeError::NoLeader)?;
     let call =
         node.raft.transport().call(leader.incarnation, MessageKind::Probe, Bytes::new(), deadline(node.raft.timing()));

@@ -1,8 +1,8 @@
-//! Chooses the one empty node that restores a backup, if several start with `-restore`. The others join it.
+//! Lets an empty node found a cluster only if no `retry_join` target has one, and chooses one of several founders.
 //!
 //! A node first announces its claim and then asks all targets, so of two claimants at least one sees the other. The one
-//! with the higher incarnation withdraws. Unlike in ADR 23, silent targets count as lost after a while, because one node
-//! must be able to restore alone. If they have founded a cluster too, the rule for relatives stops one of the two.
+//! with the higher incarnation withdraws. A silent target blocks `-restore` until an operator declares it lost. It never
+//! blocks `init`, which is such a declaration.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,26 +11,36 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{Answer, MemberAnswer, ask};
+use super::claim::{ANSWER_DEADLINE, Answer, MemberAnswer, ask};
 use crate::Node;
+use holdfast_backend::logical::{Error, Result};
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::grant::PublicKey;
+use holdfast_raft::join::decode;
 use holdfast_raft::transport::DialError;
-
-/// Time after which a silent target counts as lost.
-const SILENCE: Duration = Duration::from_secs(10);
 
 /// Pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FoundingState {
-    /// The node does not run `-restore`.
     #[default]
     Off,
     Waiting,
     Claiming,
     Founding,
+}
+
+/// What a node has found for its `-restore`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Offer {
+    #[default]
+    Searching,
+    Nothing,
+    /// The node has backups that it cannot read or order.
+    Unclear,
+    /// The cluster that has made the backup, and the log index of its data.
+    Backup(String, u64),
 }
 
 /// A `retry_join` target.
@@ -39,6 +49,9 @@ pub struct Target {
     /// The addresses at which its cluster port may be.
     pub addresses: Vec<String>,
 }
+
+/// Returns the targets. A search without a result is a target without addresses.
+pub type TargetSource = Box<dyn Fn(&Node) -> Vec<Target> + Send + Sync>;
 
 /// A cluster with a leader at a target.
 pub struct RunningCluster {
@@ -53,10 +66,23 @@ pub struct FoundingGuard<'a>(&'a Node);
 #[derive(Default)]
 struct Survey {
     cluster: Option<RunningCluster>,
-    /// A target that restores, has an earlier claim than this node, or has the data of a cluster without a leader.
+    /// A target that founds a cluster, has an earlier claim than this node, or has the data of a cluster.
     ahead: Option<String>,
-    has_rival: bool,
+    /// A target whose cluster is out of service, or that waits with `-restore`.
+    occupied: Option<String>,
+    rival: Option<String>,
+    offers: Vec<(String, Offer)>,
     silent: Vec<String>,
+}
+
+impl Node {
+    pub fn set_target_source(&self, source: TargetSource) {
+        let _ = self.relatives.targets.set(source);
+    }
+
+    pub(super) fn targets(&self) -> Vec<Target> {
+        self.relatives.targets.get().map(|source| source(self)).unwrap_or_default()
+    }
 }
 
 impl<'a> FoundingGuard<'a> {
@@ -68,81 +94,88 @@ impl<'a> FoundingGuard<'a> {
     }
 
     pub fn set(&self, state: FoundingState) {
-        self.0.relatives.0.lock().founding = state;
-        self.0.raft.transport().set_restoring(state != FoundingState::Off);
+        self.0.relatives.state.lock().founding.0 = state;
+        self.0.raft.transport().set_founding(state != FoundingState::Off);
     }
 
-    /// Returns the cluster that runs already, or `None` when this node is the founder. `targets` returns `None` while it
-    /// has no list yet.
-    pub async fn choose_founder(&self, targets: &(dyn Fn() -> Option<Vec<Target>> + Sync)) -> Option<RunningCluster> {
-        self.choose(targets, None).await
-    }
-
-    /// Like [`FoundingGuard::choose_founder`], but silent targets count as lost only if the file `permit` exists.
-    pub async fn choose_founder_among_all(
-        &self,
-        targets: &(dyn Fn() -> Option<Vec<Target>> + Sync),
-        permit: &Path,
-    ) -> Option<RunningCluster> {
-        self.choose(targets, Some(permit)).await
-    }
-
-    async fn choose(
-        &self,
-        targets: &(dyn Fn() -> Option<Vec<Target>> + Sync),
-        permit: Option<&Path>,
-    ) -> Option<RunningCluster> {
-        let (node, throttle) = (self.0, LogThrottle::default());
-        let (mut has_claim, mut deadline) = (false, Instant::now() + SILENCE);
+    /// Claims the founding for `init`.
+    ///
+    /// # Errors
+    /// If a target answers that it has a cluster, or is founding one.
+    pub(crate) async fn for_init(node: &'a Node) -> Result<FoundingGuard<'a>> {
+        let (guard, deadline) = (FoundingGuard::new(node), Instant::now() + ANSWER_DEADLINE);
+        guard.set(FoundingState::Claiming);
         loop {
-            let known = targets();
-            let mut survey = ask_all(node, known.as_deref().unwrap_or_default()).await;
-            survey.silent.extend(known.is_none().then(|| "auto_join".to_string()));
-            if survey.cluster.is_some() {
-                return survey.cluster;
+            let targets = node.targets();
+            let Survey { cluster, ahead, occupied, rival, .. } = ask_all(node, &targets).await;
+            let obstacle = cluster.map(|cluster| cluster.target).or(ahead).or(occupied);
+            let is_open = rival.is_some() || targets.iter().any(|target| target.addresses.is_empty());
+            if obstacle.is_none() && is_open && Instant::now() < deadline {
+                tokio::time::sleep(PAUSE).await;
+                continue;
             }
-            if survey.ahead.is_some() {
-                // The founder closes its port for a moment if it restarts.
-                deadline = Instant::now() + SILENCE;
-            }
-            let missing_permit = match permit {
-                Some(path) if !survey.silent.is_empty() && node.raft.disk().read(path).await.is_err() => {
-                    Some(path.display())
-                }
-                _ => None,
+            let Some(target) = obstacle.or(rival) else {
+                guard.set(FoundingState::Founding);
+                return Ok(guard);
             };
-            if let Some(path) = missing_permit.as_ref().filter(|_| throttle.allows(&node.runtime.clock, "")) {
+            return Err(Error::invalid(format!(
+                "the retry_join target {target} has a cluster or is founding one, so this node was not initialized. It \
+                 joins that cluster when it has an active node. If that cluster is lost, stop all its nodes first"
+            )));
+        }
+    }
+
+    /// Returns the cluster that runs already, or `None` when all targets have answered and none has a newer backup. By the
+    /// file `permit`, an operator declares the silent targets lost.
+    ///
+    /// # Errors
+    /// If the backups of the nodes cannot be compared.
+    pub async fn choose_founder(&self, own: Offer, permit: &Path) -> Result<Option<RunningCluster>> {
+        let (node, throttle, mut has_claim) = (self.0, LogThrottle::default(), false);
+        node.relatives.state.lock().founding.1 = own.clone();
+        loop {
+            let Survey { cluster, ahead, rival, offers, silent, .. } = ask_all(node, &node.targets()).await;
+            if cluster.is_some() {
+                return Ok(cluster);
+            }
+            let lacks_targets = !silent.is_empty() && node.raft.disk().read(permit).await.is_err();
+            if lacks_targets && throttle.allows(&node.runtime.clock, "") {
                 tracing::warn!(
-                    "-restore: this argument has restored the cluster before, so the flag may be left over. Waiting for {}. If \
-                     their data is lost, start them with empty directories, or create the file {path}",
-                    survey.silent.join(", ")
+                    "-restore: waiting for {}, which may have newer data. If their data is lost, start them with empty \
+                     directories, or create the file {}",
+                    silent.join(", "),
+                    permit.display()
                 );
             }
-            let is_patient = missing_permit.is_some() || Instant::now() < deadline;
-            let awaited = survey.ahead.or(survey.silent.first().cloned().filter(|_| is_patient));
-            if awaited.is_none() && has_claim && !survey.has_rival {
-                if !survey.silent.is_empty() {
-                    tracing::warn!(
-                        "-restore: restoring alone, since these targets do not answer: {}",
-                        survey.silent.join(", ")
-                    );
-                }
-                self.set(FoundingState::Founding);
-                return None;
-            }
-            let is_new_claim = awaited.is_none() && !has_claim;
-            has_claim = awaited.is_none();
-            self.set(if has_claim { FoundingState::Claiming } else { FoundingState::Waiting });
-            if let Some(target) = awaited.filter(|target| throttle.allows(&node.runtime.clock, target)) {
+            let awaited = ahead.or(offers.iter().find(|(_, it)| own.must_wait_for(it)).map(|(name, _)| name.clone()));
+            if let Some(target) = awaited.as_ref().filter(|target| throttle.allows(&node.runtime.clock, target)) {
                 tracing::info!(
                     target,
                     "-restore: waiting for this node, which may restore the backup or have a cluster; if its cluster is \
                      lost, stop it and move its data directory aside"
                 );
             }
-            if !is_new_claim {
-                tokio::time::sleep(PAUSE).await;
+            let is_next = awaited.is_none() && !lacks_targets;
+            let conflict = offers.iter().find(|(_, theirs)| own.conflicts_with(theirs));
+            if is_next && (conflict.is_some() || !matches!(own, Offer::Backup(..))) {
+                // The other nodes need this answer to refuse too.
+                tokio::time::sleep(4 * PAUSE).await;
+                let Some((target, _)) = conflict.filter(|_| own != Offer::Unclear) else { return Ok(None) };
+                return Err(Error::invalid(format!(
+                    "nothing was restored, because the backups of {target} are from another cluster than those here, or \
+                     that node cannot choose one. Start all nodes with the path of the one backup to restore"
+                )));
             }
+            if is_next && has_claim && rival.is_none() {
+                silent
+                    .iter()
+                    .for_each(|target| tracing::warn!(target, "-restore: restoring alone, without this target"));
+                self.set(FoundingState::Founding);
+                return Ok(None);
+            }
+            self.set(if is_next { FoundingState::Claiming } else { FoundingState::Waiting });
+            has_claim = is_next;
+            tokio::time::sleep(PAUSE).await;
         }
     }
 }
@@ -150,6 +183,21 @@ impl<'a> FoundingGuard<'a> {
 impl Drop for FoundingGuard<'_> {
     fn drop(&mut self) {
         self.set(FoundingState::Off);
+    }
+}
+
+impl Offer {
+    fn must_wait_for(&self, theirs: &Offer) -> bool {
+        match (self, theirs) {
+            (_, Offer::Searching) | (Offer::Nothing, Offer::Backup(..)) => true,
+            (Offer::Backup(own_id, own), Offer::Backup(id, index)) => id == own_id && index > own,
+            _ => false,
+        }
+    }
+
+    fn conflicts_with(&self, theirs: &Offer) -> bool {
+        *theirs == Offer::Unclear
+            || matches!((self, theirs), (Offer::Backup(own, _), Offer::Backup(id, _)) if id != own)
     }
 }
 
@@ -161,25 +209,35 @@ async fn ask_all(node: &Node, targets: &[Target]) -> Survey {
         .map(|target| join_all(target.addresses.iter().map(|address| ask(node, address, &nonce))))
         .collect();
     for (target, answers) in targets.iter().zip(join_all(questions).await) {
+        let name = || target.name.clone();
         if answers.iter().all(|answer| matches!(answer, Err(DialError::Unreachable { .. }))) {
-            survey.silent.push(target.name.clone());
+            survey.silent.push(name());
         }
-        // Such a node cannot be asked, and its cluster may serve.
-        if answers.iter().any(|answer| matches!(answer, Err(DialError::TooOld(_)))) {
-            survey.ahead = Some(target.name.clone());
-        }
-        for (incarnation, answer) in answers.into_iter().flatten().filter(|(incarnation, _)| *incarnation != own) {
+        for answer in answers {
             match answer {
-                Answer::Restoring(FoundingState::Claiming) if incarnation > own => survey.has_rival = true,
-                Answer::Restoring(FoundingState::Claiming | FoundingState::Founding) => {
-                    survey.ahead = Some(target.name.clone())
+                // Such a node has a cluster, but cannot be asked about it.
+                Err(DialError::TooOld(_) | DialError::Refused(_)) => survey.ahead = Some(name()),
+                Err(_) => {}
+                Ok((other, ..)) if other == own => {}
+                Ok((other, Answer::Founder(state), offer)) => {
+                    // Release 0.5.0 makes no offer, and neither does `init`.
+                    let offer = decode(&offer).unwrap_or(Offer::Nothing);
+                    if state == FoundingState::Waiting || offer != Offer::Searching {
+                        survey.occupied = Some(name());
+                        survey.offers.push((name(), offer));
+                    }
+                    match state {
+                        FoundingState::Claiming if other > own => survey.rival = Some(name()),
+                        FoundingState::Claiming | FoundingState::Founding => survey.ahead = Some(name()),
+                        FoundingState::Off | FoundingState::Waiting => {}
+                    }
                 }
-                Answer::Member(MemberAnswer { cluster_id: id, keys, leader: Some(_), .. }) => {
-                    survey.cluster = Some(RunningCluster { target: target.name.clone(), id, keys });
+                Ok((_, Answer::Member(MemberAnswer { cluster_id: id, keys, leader: Some(_), .. }), _)) => {
+                    survey.cluster = Some(RunningCluster { target: name(), id, keys });
                 }
+                Ok((_, Answer::Member(MemberAnswer { is_retired: true, .. }), _)) => survey.occupied = Some(name()),
                 // Its cluster may be in an election, or its other nodes may be about to start.
-                Answer::Member(MemberAnswer { is_retired: false, .. }) => survey.ahead = Some(target.name.clone()),
-                Answer::Restoring(_) | Answer::Member(_) => {}
+                Ok((_, Answer::Member(_), _)) => survey.ahead = Some(name()),
             }
         }
     }

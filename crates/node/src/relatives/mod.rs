@@ -1,134 +1,141 @@
 //! Of two related clusters that reach each other, only one serves (protocol.md, "Rules of recovery").
 //!
 //! *Relatives* have the same cluster key, but different foundings: one has restored the other's snapshot, or both were
-//! recovered from the same cluster. The active node asks each stranger at its own `retry_join` targets for a signed
-//! [`Claim`], and decides only about its own cluster. So a clone cannot stop a cluster that does not list it.
+//! recovered from the same cluster. `standing` decides, and only about this cluster. This file gives it the events of every
+//! node and carries out its decisions; `claim.rs` adds the events of the leader.
 
 mod claim;
 pub mod founder;
 pub mod freeze;
-pub(crate) mod recoveries;
-pub(crate) mod removed;
+mod recoveries;
+mod removed;
+mod standing;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
-use serde::{Deserialize, Serialize};
+use futures_util::future::{join, join_all};
 use tokio::sync::Notify;
 
-use self::claim::{COUNTS_ALL_BREAKS, Claim, Decision};
-use self::founder::FoundingState;
-use self::freeze::{Awake, detect_freeze};
-use self::recoveries::SignedReport;
+pub(crate) use self::claim::check_before_service;
+use self::founder::{FoundingState, Offer, TargetSource};
 use self::removed::RemovedMembers;
+pub(crate) use self::standing::Standing;
+use self::standing::{Event, Kinship, Machine, Observation, RELATIVES_MAX};
 use crate::Node;
+use crate::health::probe;
 use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
-use holdfast_base::telemetry::LogThrottle;
-use holdfast_raft::grant::{PublicKey, SignatureBytes};
+use holdfast_base::telemetry::{LogThrottle, Metric};
 use holdfast_raft::join::{decode, encode};
-use holdfast_raft::lineage::{self, SERVICE, ServiceRecord};
-use holdfast_raft::transport::{DialError, MessageKind};
+use holdfast_raft::lineage::{self, ReplacedCluster, SERVICE, ServiceRecord};
+use holdfast_raft::transport::{DialError, MessageKind, PeerStatus, REMOVED};
 use holdfast_raft::types::Incarnation;
 
-/// Time without service that counts as a break. An election or the restart of a node takes less.
-const BREAK: Duration = Duration::from_secs(30);
+/// Under `Kind::Lineage`: prefix of the outlived relatives. All records of this kind are decoded alike, so the value is a
+/// [`ReplacedCluster`] without keys.
+const OUTLIVED_PREFIX: &str = "copy/";
 
-/// A node writes this file when it obeys a removal or a successor. Its cluster then cannot win by a later break of that
-/// successor, until an operator deletes the file. The node is usually sealed, so it can commit no record.
+/// The file with this node's incarnation and the relative to which it has yielded. Without it, the old cluster could start
+/// first after a power cut, and outlive its successor. The node is usually sealed, so it can commit no record.
 const YIELDED_FILE: &str = "yielded";
 
-/// Time between two rounds of questions, while there are strangers.
-const ASK_INTERVAL: Duration = Duration::from_secs(5);
+const YIELDED: &str = "this node was removed from service, because another cluster has taken the place of its cluster. Its \
+    data is unchanged, and may be newer than that of the other cluster: it saves it as `yielded.snap`. To join the other \
+    cluster, stop this node, move its data directory aside and start it again. To keep the old cluster, stop all nodes of \
+    both, and start only the old ones, without the file `yielded` in their data directories";
 
-/// Deadline for the answer of one node.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
+const STOPPED: &str = "this cluster has stopped, because a cluster with the same data serves. Its data is unchanged, and \
+    may have writes that the other one lacks: it saves them as `yielded.snap`. To join the serving cluster, stop this node, \
+    move its data directory aside and start it again. To keep this cluster, stop all nodes of both, and run `operator raft \
+    recover` here";
 
-/// Maximum number of strangers in memory, and of recorded mistakes.
-const RELATIVES_MAX: usize = 64;
+const TICK: Duration = Duration::from_millis(500);
 
-type Nonce = [u8; 16];
+/// Time for which the metrics report a contact. A serving node contacts its targets twice a minute.
+const CONTACT_LIFETIME: Duration = Duration::from_secs(100);
 
-/// The signal reports a new stranger.
+/// Time for which a copy admits no node after such a contact. It is shorter, because it delays a recovery.
+const JOIN_PAUSE: Duration = Duration::from_secs(45);
+
 #[derive(Default)]
-pub(crate) struct Relatives(Mutex<RelativesState>, Notify, Awake);
+pub(crate) struct Relatives {
+    state: Mutex<RelativesState>,
+    /// Wakes the leader, which has a new address to ask.
+    news: Notify,
+    /// The second of the boot clock until which a sole voter with targets may serve; 0 on other nodes, which lose their quorum
+    /// during a freeze. The requests that have waited in the kernel arrive before any timer, so each of them reads this value.
+    awake_until: AtomicU64,
+    targets: OnceLock<TargetSource>,
+    throttle: LogThrottle,
+}
 
 #[derive(Default)]
 struct RelativesState {
+    machine: Machine,
     /// Cluster addresses of targets at which a node of another cluster has answered.
     strangers: BTreeSet<String>,
-    /// Boot time of the last probe that has shown the cluster serving.
-    last_service: Option<Duration>,
-    /// The end of the last break, while the record does not show it. A full disk delays the record.
-    unrecorded_break: Option<UnixTime>,
-    /// Boot time at which the process was last seen running.
-    last_awake: Option<Duration>,
-    /// Cluster addresses of all other targets.
-    targets: BTreeSet<String>,
-    /// Whether the targets were not asked since the last freeze.
-    has_frozen: bool,
-    /// Cluster addresses of targets that have told this node to try again later.
-    postponing: BTreeSet<String>,
+    /// Boot time of the last answer of any copy.
+    last_contact: Option<Duration>,
     /// The term in which this recovered node has announced its first service.
     starting_term: Option<u64>,
-    /// The boot time until which this node waits for a recovered node, and the cluster address of that node.
-    awaited: Option<(Duration, String)>,
-    throttle: LogThrottle,
-    founding: FoundingState,
+    /// The relative in [`YIELDED_FILE`]; `None` until the file was read.
+    in_file: Option<Option<(String, Kinship)>>,
+    /// The keys that this node had when it yielded, until the snapshot takes them.
+    last_keys: Option<UnsealedKeys>,
+    founding: (FoundingState, Offer),
     removed: RemovedMembers,
 }
 
-/// The answer to [`MessageKind::Relatives`].
-#[derive(Serialize, Deserialize)]
-enum Answer {
-    /// The node runs `-restore`.
-    Restoring(FoundingState),
-    Member(MemberAnswer),
-}
-
-#[derive(Serialize, Deserialize)]
-struct MemberAnswer {
-    cluster_id: String,
-    keys: Vec<PublicKey>,
-    /// The cluster address of the leader, unless the cluster is stopped or an operator has sealed it.
-    leader: Option<String>,
-    /// Whether the node is stopped or removed, or an operator has sealed the cluster.
-    is_retired: bool,
-    /// Only from the active node.
-    claim: Option<(Box<Claim>, SignatureBytes)>,
-}
-
-impl Relatives {
-    fn strangers(&self) -> BTreeSet<String> {
-        self.0.lock().strangers.clone()
+/// Gives an event to the state machine, and takes this node out of service or back into it.
+fn apply(node: &Node, event: Event<'_>) -> Standing {
+    let (now, secrets, seems_served) = (node.runtime.clock.boot(), node.cached_secrets(), node.is_cluster_serving());
+    let mut state = node.relatives.state.lock();
+    let is_out = |standing| matches!(standing, Standing::Yielded | Standing::Stopped);
+    let was_out = is_out(state.machine.standing);
+    let standing = state.machine.apply(event, Observation { now, is_sealed: secrets.is_none(), seems_served });
+    if was_out != is_out(standing) {
+        let keys = node.barrier.keyring().ok().zip(secrets).filter(|_| !was_out);
+        state.last_keys = keys.map(|(keyring, secrets)| UnsealedKeys { keyring, secrets });
+        node.raft.transport().set_superseded(!was_out);
+        match standing {
+            Standing::Yielded => tracing::error!(relative = state.machine.yielded_to().map(|(id, _)| id), "{YIELDED}"),
+            Standing::Stopped => tracing::error!(relative = state.machine.winner, "{STOPPED}"),
+            _ => tracing::warn!("the cluster of this node serves beside its relative: this node can be unsealed again"),
+        }
     }
+    standing
+}
 
-    pub(crate) fn set_stranger(&self, address: &str, is_stranger: bool) {
-        let strangers = &mut self.0.lock().strangers;
+/// Takes note of a successful probe that began at this boot time.
+pub(crate) fn record_service(node: &Node, since: Duration) {
+    apply(node, Event::Served(since));
+}
+
+/// Takes note of the answer of a `retry_join` target to this node's hello.
+pub(crate) async fn record_answer(node: &Node, address: &str, answer: std::result::Result<Incarnation, &DialError>) {
+    let is_stranger = match answer {
+        Ok(incarnation) => !node.raft.member_map().contains_key(&incarnation),
+        Err(error) => matches!(error, DialError::Refused(_) | DialError::TooOld(_)),
+    };
+    {
+        let strangers = &mut node.relatives.state.lock().strangers;
         if !is_stranger {
             strangers.remove(address);
         } else if strangers.len() < RELATIVES_MAX && strangers.insert(address.to_string()) {
-            self.1.notify_one();
+            node.relatives.news.notify_one();
         }
     }
-
-    /// `None` means that this node is sealed, so that it cannot know of a break.
-    pub(crate) fn set_last_service(&self, at: Option<Duration>) {
-        self.0.lock().last_service = at;
+    // A recovered node answers like this until it has compared the two clusters.
+    if matches!(answer, Err(DialError::Retry(_))) {
+        claim::ask_cluster(node, address.to_string(), None).await;
     }
-}
-
-/// Writes [`YIELDED_FILE`], and returns whether that has worked.
-pub(crate) async fn record_yield(node: &Node) -> bool {
-    node.raft.disk().replace(&node.raft.data_dir().join(YIELDED_FILE), Bytes::new()).await.is_ok()
 }
 
 pub(crate) async fn service_record(node: &Node) -> Result<Option<ServiceRecord>> {
@@ -136,226 +143,180 @@ pub(crate) async fn service_record(node: &Node) -> Result<Option<ServiceRecord>>
     Ok(node.raft.state().get(&key).await?.map(|found| codec::decode(&key, &found.value)).transpose()?)
 }
 
-impl Node {
-    /// Answers the questions of other clusters, and of nodes that run `-restore`.
-    pub fn serve_relative_questions(&self) {
-        let this = self.clone();
-        self.raft.transport().register(
-            MessageKind::Relatives,
-            Arc::new(move |_, body| {
-                let node = this.clone();
-                Box::pin(async move {
-                    let nonce: Nonce = decode(&body).map_err(|error| error.to_string())?;
-                    // In this order, a node that becomes active meanwhile shows either its start or its claim.
-                    let report = recoveries::own_report(&node, &nonce).await.unwrap_or_default();
-                    let answer = answer(&node, &nonce).await.map_err(|error| error.to_string())?;
-                    Ok(report.map_or_else(|| encode(&answer), |report| encode(&(&answer, report))))
-                })
-            }),
-        );
-    }
-}
-
-async fn answer(node: &Node, nonce: &Nonce) -> Result<Answer> {
-    let founding = node.relatives.0.lock().founding;
-    if founding != FoundingState::Off {
-        return Ok(Answer::Restoring(founding));
-    }
-    let cluster = node.raft.identity().cluster().filter(|_| !node.runtime.is_rehearsal()).ok_or(Error::Sealed)?;
-    let is_retired = node.is_self_removed() || node.seal_record().await?.is_some();
-    let may_serve = node.raft.has_leader() && !is_retired;
-    let leader = node.raft.leader().filter(|_| may_serve).and_then(|leader| node.raft.member_map().remove(&leader));
-    let mut claim = None;
-    // The read index of this call is the confirmation by a quorum.
-    if let Ok(unsealed) = node.require_unsealed_active().await
-        && let Some(record) = present_record(node, &unsealed).await?.filter(|record| record.stopped_by.is_none())
-    {
-        let own = own_claim(node, &unsealed, &record).await?;
-        let signature = SignatureBytes::sign(unsealed.secrets.cluster_key.signing_key(), &own.signed_bytes(nonce));
-        claim = Some((Box::new(own), signature));
-    }
-    let leader = leader.map(|leader| leader.address);
-    let keys = node.trusted_keys().await?;
-    Ok(Answer::Member(MemberAnswer { cluster_id: cluster.id, keys, leader, is_retired, claim }))
-}
-
-async fn ask(node: &Node, address: &str, nonce: &Nonce) -> std::result::Result<(Incarnation, Answer), DialError> {
-    ask_with_report(node, address, nonce).await.map(|(incarnation, answer, _)| (incarnation, answer))
-}
-
-async fn ask_with_report(
-    node: &Node,
-    address: &str,
-    nonce: &Nonce,
-) -> std::result::Result<(Incarnation, Answer, Option<SignedReport>), DialError> {
-    let unreachable = |reason: String| DialError::Unreachable { address: address.into(), reason };
-    let asked = node.raft.transport().ask_about_cluster(address, Bytes::copy_from_slice(nonce), ANSWER_DEADLINE);
-    let asked = tokio::time::timeout(ANSWER_DEADLINE, asked).await;
-    let (incarnation, body) = asked.map_err(|_| unreachable("no answer in time".into()))??;
-    let (answer, rest) = postcard::take_from_bytes(&body).map_err(|error| unreachable(error.to_string()))?;
-    Ok((incarnation, answer, decode(rest).ok()))
-}
-
-/// Returns the claim of a stranger's cluster, if that is a relative and serves.
-async fn fetch_claim(node: &Node, key: PublicKey, mut address: String) -> Option<Claim> {
-    let nonce: Nonce = node.runtime.entropy.bytes();
-    // The second question goes to the leader.
-    for _ in 0..2 {
-        let (_, Answer::Member(answer)) = ask(node, &address, &nonce).await.ok()? else { return None };
-        if !answer.keys.contains(&key) {
-            return None;
+/// Loads what the node has stored about relatives. `names` are those of all records of `Kind::Lineage`.
+pub(crate) async fn load(node: &Node, names: &[&str]) -> Result<Standing> {
+    if node.relatives.state.lock().in_file.is_none() {
+        let file = node.raft.disk().read_if_exists(&node.raft.data_dir().join(YIELDED_FILE)).await?;
+        // Release 0.5.0 has left empty files on sound clusters too. A recovery gives the node another incarnation.
+        let content = file.and_then(|bytes| decode::<(Incarnation, (String, Kinship))>(&bytes).ok());
+        let relative = content.filter(|(own, _)| *own == node.raft.identity().incarnation()).map(|(_, found)| found);
+        if let Some((id, kinship)) = &relative {
+            apply(node, Event::Yielded(id, *kinship));
         }
-        match answer.claim {
-            Some((claim, signature)) => return signature.verify(&key, &claim.signed_bytes(&nonce)).then_some(*claim),
-            None => address = answer.leader?,
-        }
+        node.relatives.state.lock().in_file = Some(relative);
     }
-    None
+    let ServiceRecord { mistakes: mut outlived, stopped_by, lost_members, .. } =
+        service_record(node).await?.unwrap_or_default();
+    node.relatives.state.lock().removed.lost = lost_members;
+    outlived.extend(names.iter().filter_map(|name| name.strip_prefix(OUTLIVED_PREFIX)).map(String::from));
+    // `raft recover` deletes the grant. Its entry, which ends the stop, is applied only after the first election.
+    let is_stopped = stopped_by.is_some() && node.raft.identity().cluster().is_some();
+    Ok(apply(node, Event::Loaded(&outlived, is_stopped)))
 }
 
-async fn own_claim(node: &Node, unsealed: &UnsealedKeys, record: &ServiceRecord) -> Result<Claim> {
-    let mut replaced = node.replaced_cluster_ids().await?;
-    // Only a node that knows that it has not yielded may win by its successor's break.
-    let has_yielded =
-        !matches!(node.raft.disk().read_if_exists(&node.raft.data_dir().join(YIELDED_FILE)).await, Ok(None));
-    replaced.extend((!has_yielded).then(|| COUNTS_ALL_BREAKS.into()));
-    Ok(Claim {
-        founding: record.founding.clone(),
-        cluster_id: unsealed.secrets.cluster.cluster_id.clone(),
-        replaced,
-        first_served: record.first_served,
-        serves_since: record.serves_since,
-        mistakes: record.mistakes.clone(),
-        now: node.runtime.clock.now(),
-    })
-}
-
-/// Returns the record as it should be stored; `None` if this cluster keeps none.
-async fn present_record(node: &Node, unsealed: &UnsealedKeys) -> Result<Option<ServiceRecord>> {
-    if node.runtime.is_rehearsal() || node.raft.state().mode() == holdfast_raft::sites::Mode::Secondary {
-        return Ok(None);
-    }
-    let (init, now) = (&unsealed.secrets.cluster, node.runtime.clock.now());
-    let (founding, key) = (init.cluster_id.clone(), Some(unsealed.secrets.cluster_key.public()));
-    let new = ServiceRecord { founding, key, first_served: now, serves_since: now, ..ServiceRecord::default() };
-    detect_freeze(node);
-    let break_end = node.relatives.0.lock().unrecorded_break;
-    Ok(Some(match service_record(node).await? {
-        // The cluster is new, or was upgraded. An earlier release has served beside its recorded copies.
-        None => {
-            let first_served = init.created.min(now);
-            let serves_since = break_end.unwrap_or(first_served);
-            ServiceRecord { first_served, serves_since, mistakes: node.recorded_copies(), ..new }
-        }
-        Some(stored) if stored.key.is_none() => {
-            let ServiceRecord { founding, recovery, mistakes, lost_members, .. } = stored;
-            ServiceRecord { founding, recovery, mistakes, lost_members, ..new }
-        }
-        // The cluster has restored the snapshot of another one.
-        Some(stored) if stored.key != key => new,
-        Some(stored) => ServiceRecord { serves_since: break_end.unwrap_or(stored.serves_since), ..stored },
-    }))
-}
-
-/// Runs before a node becomes active. After a break, it asks the relatives before the cluster serves again.
-pub(crate) async fn check_before_service(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<()> {
-    detect_freeze(node);
-    let has_break = {
-        let (mut state, now) = (node.relatives.0.lock(), node.runtime.clock.boot());
-        let has_break = state.has_break(now);
-        state.unrecorded_break = has_break.then(|| node.runtime.clock.now());
-        has_break
-    };
-    // The previous active node may have stopped the cluster.
-    node.load_lineage().await?;
-    let mut strangers = BTreeSet::new();
-    if has_break {
-        strangers = recoveries::wait_for_recoveries(node, unsealed.secrets.cluster_key.public(), term).await?;
-        strangers.extend(node.relatives.strangers());
-    }
-    match update_record(node, unsealed, term, strangers).await {
-        Err(error @ (Error::Unknown(_) | Error::Conflict | Error::Standby)) => return Err(error),
-        // A cluster with full disks must still serve reads.
-        Err(error) => tracing::warn!(%error, "could not record since when the cluster serves, will retry"),
-        Ok(()) => {}
-    }
-    if node.is_self_removed() { Err(Error::Standby) } else { Ok(()) }
-}
-
-/// Keeps the record current and asks the strangers while this node is active, until it stops.
+/// Runs until the node stops.
 pub(crate) async fn run(node: &Node) {
-    loop {
-        let _ = tokio::time::timeout(ASK_INTERVAL, node.relatives.1.notified()).await;
-        let round = async {
-            match node.active_term() {
-                Some(term) => {
-                    update_record(node, &node.require_unsealed().await?, term, node.relatives.strangers()).await
-                }
-                None => removed::release_notices(node).await,
+    let ticks = async {
+        loop {
+            if let Err(error) = tick(node).await {
+                tracing::debug!(%error, "could not store a decision about a relative, will retry");
             }
-        };
-        if let Err(error) = round.await {
-            tracing::debug!(%error, "could not compare this cluster with its relatives, will retry");
+            tokio::time::sleep(TICK).await;
         }
-    }
+    };
+    join(ticks, claim::ask_while_active(node)).await;
 }
 
-async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, mut strangers: BTreeSet<String>) -> Result<()> {
-    let (key, mut txn) = (lineage::key(SERVICE), node.state.begin_job(unsealed, NamespaceId::ROOT, term));
-    let stored = txn.raw_txn().get(&key).await?.map(|found| found.value);
-    let removed = node.relatives.0.lock().removed.unasked();
-    let set_asked = || removed.iter().for_each(|(id, _)| node.relatives.0.lock().removed.set_asked(*id));
-    let known_break = node.relatives.0.lock().unrecorded_break;
-    let Some(mut record) = present_record(node, unsealed).await? else {
-        set_asked();
-        return Ok(());
-    };
-    strangers.extend(freeze::unasked_targets(node));
-    strangers.extend(removed.iter().map(|(_, address)| address.clone()));
-    plant!("relatives-not-asked", let strangers = BTreeSet::<String>::new());
-    let public = unsealed.secrets.cluster_key.public();
-    let claims: Vec<_> = strangers.into_iter().map(|address| fetch_claim(node, public, address)).collect();
-    let claims = join_all(claims).await;
-    detect_freeze(node);
-    if node.relatives.0.lock().unrecorded_break != known_break {
-        return Err(Error::Conflict);
+async fn tick(node: &Node) -> Result<()> {
+    // The signer of a recovery's notice has a new incarnation.
+    let signer = node.raft.transport().removal_notice().map(|notice| notice.by.incarnation);
+    if let Some(signer) = signer.filter(|signer| !node.raft.member_map().contains_key(signer)) {
+        apply(node, Event::Yielded(&format!("node-{signer:016x}"), Kinship::Recovery));
     }
-    node.relatives.0.lock().has_frozen = false;
-    let mut successor = None;
-    for theirs in claims.into_iter().flatten() {
-        let own = own_claim(node, unsealed, &record).await?;
-        match own.decide(&theirs) {
-            Decision::Continue => {}
-            Decision::TheyAreMistake => {
-                record.mistakes.push(theirs.founding);
-                record.mistakes.drain(..record.mistakes.len().saturating_sub(RELATIVES_MAX));
+    let is_leader = node.raft.leader() == Some(node.raft.identity().incarnation());
+    let (standing, now) = (apply(node, if is_leader { Event::Tick } else { Event::Round }), node.runtime.clock.boot());
+    // A sealed node sends no probes by itself.
+    if matches!(standing, Standing::Waiting | Standing::Yielded) && probe::ask_leader(node).await.is_ok() {
+        record_service(node, now);
+    }
+    if !node.relatives.state.lock().machine.successors().is_empty() {
+        node.exchange_successors().await;
+    }
+    store_yield(node).await?;
+    let outlived = node.relatives.state.lock().machine.unrecorded_outlived();
+    for id in outlived.iter().filter(|_| node.is_active()) {
+        let mut txn = node.state.begin_in(&node.require_unsealed().await?, NamespaceId::ROOT);
+        txn.raw_txn().allow_disk_reserve();
+        let key = lineage::key(&format!("{OUTLIVED_PREFIX}{id}"));
+        txn.raw_txn().put_plain(key, codec::encode(&ReplacedCluster::default()));
+        node.state.commit(txn).await?;
+        tracing::warn!(copy = id, "recorded a restored copy of this cluster: all nodes ignore it from now on");
+        node.load_lineage().await?;
+    }
+    Ok(())
+}
+
+/// Writes or deletes [`YIELDED_FILE`].
+async fn store_yield(node: &Node) -> Result<()> {
+    let relative = node.relatives.state.lock().machine.yielded_to();
+    let in_file = node.relatives.state.lock().in_file.clone().flatten();
+    let (disk, path) = (node.raft.disk(), node.raft.data_dir().join(YIELDED_FILE));
+    match &relative {
+        _ if relative == in_file => return Ok(()),
+        Some(relative) => disk.replace(&path, encode(&(node.raft.identity().incarnation(), relative))).await?,
+        None => disk.remove(&path).await?,
+    }
+    node.relatives.state.lock().in_file = Some(relative);
+    Ok(disk.sync_dir(node.raft.data_dir()).await?)
+}
+
+impl Node {
+    /// Listens for the relatives that this node or another member has found, and for their questions.
+    pub(crate) fn serve_relatives(&self) {
+        let node = self.clone();
+        self.raft.transport().on_copy(Arc::new(move |id: &str, address: &str, is_in_place: bool| {
+            apply(&node, Event::Met(id, if is_in_place { Kinship::Successor } else { Kinship::Copy }));
+            node.relatives.state.lock().last_contact = Some(node.runtime.clock.boot());
+            if node.relatives.throttle.allows(&node.runtime.clock, id) {
+                tracing::warn!(
+                    copy = id,
+                    address,
+                    "a restored copy of this cluster runs at a retry_join target, with other data: stop one of the two"
+                );
             }
-            Decision::StopAsMistake => record.stopped_by = Some(theirs.cluster_id),
-            Decision::StopForSuccessor => {
-                // Otherwise this cluster would stop its successor if it started first after a power cut.
-                if own.counts_all_breaks_with(&theirs) {
-                    record.stopped_by = Some(theirs.cluster_id);
-                }
-                successor = Some(theirs.founding);
-            }
+        }));
+        let node = self.clone();
+        self.raft.transport().register(
+            MessageKind::Copies,
+            Arc::new(move |_, body| Box::pin(std::future::ready(Ok(node.merge_successors(&body))))),
+        );
+        self.serve_relative_questions();
+        let node = self.clone();
+        self.raft.transport().postpone_removals(Arc::new(move |id, address| removed::postpones(&node, id, address)));
+    }
+
+    /// Exchanges the ids of unrecorded successors with all members, since not every member may reach them.
+    pub async fn exchange_successors(&self) {
+        let (own, known) = (self.raft.identity().incarnation(), self.merge_successors(&[]));
+        let members = self.raft.member_map().into_keys().filter(|member| *member != own);
+        let call = |member| self.raft.transport().call(member, MessageKind::Copies, known.clone(), 2 * TICK);
+        let calls: Vec<_> = members.map(call).collect();
+        for answer in join_all(calls).await.into_iter().flatten() {
+            self.merge_successors(&answer);
         }
     }
-    let value = codec::encode(&record);
-    let store = async {
-        if stored.as_ref() == Some(&value) {
+
+    /// Adds a member's list, and returns that of this node.
+    fn merge_successors(&self, list: &[u8]) -> Bytes {
+        for id in decode::<Vec<String>>(list).unwrap_or_default() {
+            apply(self, Event::Met(&id, Kinship::Successor));
+        }
+        encode(&self.relatives.state.lock().machine.successors())
+    }
+
+    /// Sets whether this starting node is looking for a successor. Meanwhile it is unsealed only if its cluster serves.
+    pub fn set_searching_successor(&self, is_searching: bool) {
+        apply(self, Event::Searching(is_searching));
+    }
+
+    /// Returns whether this node must stay sealed, because another cluster may have replaced its own.
+    pub(crate) fn may_have_successor(&self) -> bool {
+        apply(self, Event::Tick) != Standing::Free
+    }
+
+    /// Returns whether this node is out of service for a relative.
+    pub fn has_yielded(&self) -> bool {
+        matches!(self.relatives.state.lock().machine.standing, Standing::Yielded | Standing::Stopped)
+    }
+
+    /// Returns the keys that this node had when it yielded, once.
+    pub fn take_last_keys(&self) -> Option<UnsealedKeys> {
+        self.relatives.state.lock().last_keys.take()
+    }
+
+    /// Returns the message for clients of a node that [was removed](Node::is_self_removed).
+    pub fn removal_message(&self) -> &'static str {
+        match self.raft.transport().removal_notice() {
+            Some(_) => REMOVED,
+            None if self.relatives.state.lock().machine.standing == Standing::Stopped => STOPPED,
+            None => YIELDED,
+        }
+    }
+
+    /// Returns whether this node is active, or follows an unsealed leader.
+    pub fn is_cluster_serving(&self) -> bool {
+        let leader = || self.raft.transport().peer(self.raft.leader().filter(|_| self.raft.has_leader())?);
+        let is_unsealed = |peer: PeerStatus| peer.connected && peer.conditions.is_some() && !peer.is_sealed();
+        self.is_active() || leader().is_some_and(is_unsealed)
+    }
+
+    pub fn update_copy_gauges(&self) {
+        let (now, contact) = (self.runtime.clock.boot(), self.relatives.state.lock().last_contact);
+        let has_contact = contact.is_some_and(|at| now.saturating_sub(at) <= CONTACT_LIFETIME);
+        self.metrics.set_flag(Metric::CopyRunning, has_contact);
+        self.metrics.set_flag(Metric::OriginalRunning, self.raft.transport().unsealed_originals(CONTACT_LIFETIME) > 0);
+    }
+
+    /// Refuses a join at a copy whose original still runs. An empty node joins the first target that answers, so the copy
+    /// would take over the replaced nodes of its original one by one.
+    pub(crate) fn require_no_running_original(&self) -> Result<()> {
+        if self.raft.transport().unsealed_originals(JOIN_PAUSE) == 0 {
             return Ok(());
         }
-        txn.raw_txn().put_plain(key, value);
-        node.state.commit(txn).await?;
-        node.load_lineage().await
-    };
-    let result = store.await;
-    // A cluster with full disks must stop too.
-    if let Some(founding) = successor {
-        node.obey_successor(&founding).await;
+        Err(Error::Unavailable(format!(
+            "this cluster is a restored copy, and its original still runs: it admits nodes {} seconds after the last \
+             unsealed node of the original has stopped",
+            JOIN_PAUSE.as_secs()
+        )))
     }
-    result?;
-    set_asked();
-    node.relatives.0.lock().unrecorded_break.take_if(|end| Some(*end) == known_break);
-    Ok(())
 }

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::Node;
 use crate::mounts::table::{Mount, MountClass};
+use crate::relatives::founder::FoundingGuard;
 use crate::seal::auto::SealKeyCopy;
 use crate::seal::init::{AutoInitParams, encode_shares};
 use crate::seal::kms::RetryClass;
@@ -74,6 +75,7 @@ impl Node {
         let root_holder = self.pgp_recipient(request.text("root_token_pgp_key")?).await?;
         // The KMS is asked before the cluster is created. If the KMS refuses, there is no incomplete cluster.
         let copies = initial_key_copies(self, &seals).await?;
+        let _founding = FoundingGuard::for_init(self).await?;
         // Shares that were entered to join another cluster do not belong to this one.
         self.unsealing.drop_shares();
         self.raft.initialize(&self.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;

@@ -221,7 +221,7 @@ impl Transport {
             return Ok(site);
         }
         let has_log = self.peer_table().last_log.is_some();
-        let is_restoring = self.peer_table().is_restoring;
+        let is_founding = self.peer_table().is_founding;
         let has_quorum = self.peer_table().leader.is_some();
         // Until it gets its notice, a removed node may ask about this cluster like any stranger. It gets no grant.
         let may_ask = || hello.purpose == ConnectionPurpose::Join && self.postpones_removal(hello);
@@ -230,7 +230,7 @@ impl Transport {
             identity: &self.0.identity,
             book: &self.0.book,
             has_log,
-            is_restoring,
+            is_founding,
             removed: &|incarnation| self.removal_index(incarnation).filter(|_| !may_ask()),
             old_grant: &|cluster_id| self.peer_table().old_grants.get(cluster_id).cloned(),
             cluster_version: &|| self.peer_table().cluster_version,

@@ -148,8 +148,8 @@ pub(super) struct AdmissionContext<'a> {
     pub(super) has_log: bool,
     /// Whether this node leads or follows a quorum.
     pub(super) has_quorum: bool,
-    /// Whether this node runs `-restore`, and so answers other such nodes without a cluster.
-    pub(super) is_restoring: bool,
+    /// Whether this node runs `-restore` or `init`, and so answers other such nodes without a cluster.
+    pub(super) is_founding: bool,
     /// Returns the log index of an incarnation's committed removal.
     pub(super) removed: &'a (dyn Fn(Incarnation) -> Option<u64> + Send + Sync),
     /// Returns this node's grant of an older cluster that its cluster has replaced.
@@ -183,7 +183,7 @@ pub(super) fn admit(
         purpose: hello.purpose,
         remote: None,
     };
-    if rules.is_restoring && hello.purpose == ConnectionPurpose::Join {
+    if rules.is_founding && hello.purpose == ConnectionPurpose::Join {
         return Ok(peer(&hello.label));
     }
     let Some(cluster) = rules.identity.cluster() else {

@@ -66,7 +66,7 @@ impl Fixture {
             book: &self.book,
             has_log: false,
             has_quorum: true,
-            is_restoring: false,
+            is_founding: false,
             removed: &|incarnation| self.removed.get(&incarnation).copied(),
             old_grant: &|_| None,
             cluster_version: &|| self.version,

@@ -7,9 +7,11 @@ use std::time::Duration;
 use super::admission::{Hello, HelloReply, RemovalNotice};
 use super::{DialError, Transport};
 use crate::grant::PublicKey;
+use holdfast_base::runtime::failpoint::plant;
 
-/// Function that is called with the id and the address of a copy that has answered. It must not block.
-pub type CopyHook = Arc<dyn Fn(&str, &str) + Send + Sync>;
+/// Function that is called with the id and the address of a copy that has answered, and with whether the copy is in the place
+/// of this cluster. It must not block.
+pub type CopyHook = Arc<dyn Fn(&str, &str, bool) + Send + Sync>;
 
 /// The log index in a removal by a copy. No committed removal has it.
 pub(super) const COPY_INDEX: u64 = 0;
@@ -31,6 +33,15 @@ impl Transport {
         self.peer_table().is_superseded = is_superseded;
     }
 
+    /// Sets whether a `retry_join` target is none of this cluster's members, so that a node of the original may belong there.
+    pub fn set_has_vacancy(&self, has_vacancy: bool) {
+        self.peer_table().has_vacancy = has_vacancy;
+    }
+
+    pub fn has_vacancy(&self) -> bool {
+        self.peer_table().has_vacancy
+    }
+
     /// On a copy: returns the number of unsealed nodes of the original that have connected within this time.
     pub fn unsealed_originals(&self, within: Duration) -> usize {
         let now = self.0.runtime.clock.boot();
@@ -50,10 +61,11 @@ impl Transport {
             return DialError::Refused("a removal without proof".into());
         }
         // Versions before 0.3.0 send no id, so each of their nodes counts as a copy.
-        let id = decode_copy_id(answer).unwrap_or_else(|| format!("node-{:016x}", removal.by.incarnation));
+        let (id, is_in_place) =
+            decode_copy(answer).unwrap_or_else(|| (format!("node-{:016x}", removal.by.incarnation), true));
         let hook = self.0.hooks.read().copy.clone();
         if let Some(hook) = hook {
-            hook(&id, address);
+            hook(&id, address, is_in_place);
         }
         DialError::Refused(format!("{address} belongs to the cluster {id}, which has restored a snapshot of this one"))
     }
@@ -82,13 +94,19 @@ impl Transport {
                 }
             }
         }
-        super::admission::encode(&cluster.id)
+        let own_address = self.advertised_address();
+        let is_at_member = hello.introduction.book.iter().any(|member| member.record.address == own_address);
+        let is_in_place = is_at_member || self.has_vacancy();
+        plant!("every-copy-succeeds", let is_in_place = true);
+        super::admission::encode(&(&cluster.id, is_in_place))
     }
 }
 
-fn decode_copy_id(answer: &[u8]) -> Option<String> {
-    let (_, _, id): (HelloReply, u32, String) = postcard::from_bytes(answer).ok()?;
-    (id.len() <= ID_BYTES_MAX).then_some(id)
+/// Returns the id of the copy, and whether it is in the place of its original. Release 0.5.0 does not say that, and a restore is
+/// the way back to it.
+fn decode_copy(answer: &[u8]) -> Option<(String, bool)> {
+    let ((_, _, id), rest): ((HelloReply, u32, String), _) = postcard::take_from_bytes(answer).ok()?;
+    (id.len() <= ID_BYTES_MAX).then_some((id, rest != [0]))
 }
 
 #[cfg(test)]
@@ -101,9 +119,13 @@ mod tests {
         let reply = HelloReply::Retry("later".into());
         let without = encode_versioned(&reply, 4);
         let with = |id: &str| [without.clone(), encode(&id)].concat();
-        assert_eq!(decode_copy_id(&without), None);
-        assert_eq!(decode_copy_id(&with("copy")).as_deref(), Some("copy"));
-        assert_eq!(decode_copy_id(&with(&"c".repeat(ID_BYTES_MAX + 1))), None);
+        assert_eq!(decode_copy(&without), None);
+        assert_eq!(decode_copy(&with("copy")), Some(("copy".into(), true)));
+        for is_in_place in [false, true] {
+            let answer = [with("copy"), encode(&is_in_place)].concat();
+            assert_eq!(decode_copy(&answer), Some(("copy".into(), is_in_place)));
+        }
+        assert_eq!(decode_copy(&with(&"c".repeat(ID_BYTES_MAX + 1))), None);
         assert_eq!(decode_versioned::<HelloReply>(&with("copy")).unwrap(), (reply, 4));
     }
 }

@@ -277,6 +277,9 @@ impl Transport {
             HelloReply::Retry(reason) => {
                 if RefusalCode::decode(encoded) == RefusalCode::RecoveredAndSealed {
                     self.peer_table().recovered_peer = Some(address.to_string());
+                    if purpose == ConnectionPurpose::Join {
+                        return Err(DialError::Refused(reason));
+                    }
                 }
                 Err(DialError::Retry(reason))
             }
@@ -345,7 +348,7 @@ impl Transport {
     /// Sends [`MessageKind::Relatives`] to any node. Returns its incarnation, and its answer.
     ///
     /// # Errors
-    /// [`DialError::Retry`] if the node belongs to no cluster.
+    /// [`DialError::Retry`] if the node belongs to no cluster; [`DialError::Refused`] if it has one, but admits no question.
     pub async fn ask_about_cluster(
         &self,
         address: &str,
@@ -366,8 +369,8 @@ impl Transport {
     }
 
     /// Sets whether this node answers [`Transport::ask_about_cluster`] although it belongs to no cluster.
-    pub fn set_restoring(&self, is_restoring: bool) {
-        self.peer_table().is_restoring = is_restoring;
+    pub fn set_founding(&self, is_founding: bool) {
+        self.peer_table().is_founding = is_founding;
     }
 }
 

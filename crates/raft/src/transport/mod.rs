@@ -142,6 +142,8 @@ pub struct TransportConfig {
     pub max_unread: usize,
     /// The latest version of the cluster that this node supports, as it reports to other nodes.
     pub knows: u32,
+    /// Whether the node starts with `-restore`. Other such nodes must not take it for one without a backup meanwhile.
+    pub is_founding: bool,
 }
 
 impl TransportConfig {
@@ -180,6 +182,7 @@ impl Default for TransportConfig {
             max_in_flight: 64 << 20,
             max_requests: 4096,
             max_unread: 512 << 20,
+            is_founding: false,
             knows: crate::version::KNOWN,
         }
     }
@@ -250,7 +253,7 @@ impl Transport {
     ) -> io::Result<Transport> {
         let book = AddressBook::open(runtime, identity.directory()).await?;
         let tls = Tls::new(&identity, &runtime.clock)?;
-        let facts = Mutex::new(PeerTable::new(advertise));
+        let facts = Mutex::new(PeerTable::new(advertise, config.is_founding));
         let transport = Transport(Arc::new(TransportInner {
             runtime: runtime.clone(),
             identity,

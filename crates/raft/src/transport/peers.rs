@@ -71,8 +71,9 @@ pub(super) struct PeerTable {
     pub(super) recovered_peer: Option<String>,
     /// Whether this node obeys a copy as the successor of its cluster.
     pub(super) is_superseded: bool,
-    /// Whether this node runs `-restore`.
-    pub(super) is_restoring: bool,
+    /// Whether this node runs `-restore` or `init`.
+    pub(super) is_founding: bool,
+    pub(super) has_vacancy: bool,
     /// On a copy: the boot time of the last hello of each unsealed node of the original.
     pub(super) unsealed_originals: BTreeMap<Incarnation, Duration>,
     /// Reasons why peers do not admit this node, by the address that it connected to.
@@ -121,7 +122,7 @@ impl PeerState {
 }
 
 impl PeerTable {
-    pub(super) fn new(advertise: &str) -> PeerTable {
+    pub(super) fn new(advertise: &str, is_founding: bool) -> PeerTable {
         PeerTable {
             members: BTreeMap::new(),
             peers: BTreeMap::new(),
@@ -130,7 +131,8 @@ impl PeerTable {
             removed: None,
             recovered_peer: None,
             is_superseded: false,
-            is_restoring: false,
+            is_founding,
+            has_vacancy: false,
             unsealed_originals: BTreeMap::new(),
             refusals: BTreeMap::new(),
             member_refusals: BTreeMap::new(),
