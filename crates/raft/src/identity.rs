@@ -41,6 +41,8 @@ struct IdentityInner {
     /// This lock is held while the files are written, so that two changes do not mix.
     writing: TaskLock,
     is_known_outdated: AtomicBool,
+    /// Whether the file `outdated` may have a [`SUSPECTED`] mark.
+    is_suspected: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -95,8 +97,11 @@ impl Identity {
             facts: RwLock::new(facts),
             writing: TaskLock::default(),
             is_known_outdated: AtomicBool::new(false),
+            is_suspected: AtomicBool::new(false),
         }));
-        let counts = !identity.is_outdated().await?;
+        let mark = identity.outdated_mark().await?;
+        identity.0.is_suspected.store(mark.as_deref() == Some(SUSPECTED), Ordering::Relaxed);
+        let counts = mark.is_none();
         plant!("refusal-forgotten", let counts = true);
         identity.update_stored(|stored| stored.counter += u64::from(counts)).await?;
         Ok(identity)
@@ -106,18 +111,44 @@ impl Identity {
     /// Otherwise restarts would raise the counter until the members admit the node, although it lacks entries.
     pub(crate) async fn mark_outdated(&self) -> Result<(), IdentityError> {
         self.0.is_known_outdated.store(true, Ordering::Relaxed);
-        let _writing = self.0.writing.lock().await;
-        if self.is_outdated().await? {
+        self.write_outdated_mark(&[]).await
+    }
+
+    /// Stops the start counter only until [`Identity::clear_suspicion`], because the refusal may have come from a clone.
+    pub(crate) async fn suspect_outdated(&self) -> Result<(), IdentityError> {
+        self.0.is_suspected.store(true, Ordering::Relaxed);
+        self.write_outdated_mark(SUSPECTED).await
+    }
+
+    pub(crate) async fn clear_suspicion(&self) -> Result<(), IdentityError> {
+        if !self.0.is_suspected.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let (path, bytes) = (self.0.directory.join(OUTDATED_FILE), self.incarnation().to_be_bytes().to_vec());
+        let _writing = self.0.writing.lock().await;
+        if self.outdated_mark().await?.as_deref() == Some(SUSPECTED) {
+            let (disk, path) = (&self.0.runtime.disk, self.0.directory.join(OUTDATED_FILE));
+            disk.remove(&path).await.map_err(|error| io_error(&path, error))?;
+            disk.sync_dir(&self.0.directory).await.map_err(|error| io_error(&path, error))?;
+        }
+        self.0.is_suspected.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn write_outdated_mark(&self, mark: &[u8]) -> Result<(), IdentityError> {
+        let _writing = self.0.writing.lock().await;
+        if self.outdated_mark().await?.is_some_and(|stored| stored.is_empty() || stored == mark) {
+            return Ok(());
+        }
+        let (path, bytes) =
+            (self.0.directory.join(OUTDATED_FILE), [&self.incarnation().to_be_bytes()[..], mark].concat());
         self.0.runtime.disk.replace(&path, bytes.into()).await.map_err(|error| io_error(&path, error))
     }
 
-    async fn is_outdated(&self) -> Result<bool, IdentityError> {
+    /// Returns the bytes after this node's incarnation in the file `outdated`.
+    async fn outdated_mark(&self) -> Result<Option<Vec<u8>>, IdentityError> {
         let path = self.0.directory.join(OUTDATED_FILE);
         let bytes = self.0.runtime.disk.read_if_exists(&path).await.map_err(|error| io_error(&path, error))?;
-        Ok(bytes.is_some_and(|bytes| bytes[..] == self.incarnation().to_be_bytes()))
+        Ok(bytes.and_then(|bytes| bytes.strip_prefix(&self.incarnation().to_be_bytes()[..]).map(<[u8]>::to_vec)))
     }
 
     /// Returns the incarnation of this directory, which is its node id in Raft.
@@ -362,6 +393,8 @@ pub const IDENTITY_FILE: &str = "identity";
 pub const KEY_FILE: &str = "node-key";
 /// The file names the refused incarnation, so it has no effect after a recovery, which creates a new one.
 const OUTDATED_FILE: &str = "outdated";
+/// Follows the incarnation in that file after a refusal from an address at which no member was known.
+const SUSPECTED: &[u8] = b"?";
 const IDENTITY_MAGIC: &[u8; 4] = b"HFID";
 const KEY_MAGIC: &[u8; 4] = b"HFNK";
 

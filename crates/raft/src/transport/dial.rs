@@ -176,6 +176,10 @@ impl Transport {
         }
         if purpose == ConnectionPurpose::Member {
             self.peer_table().refusals.remove(address);
+            // The member has stored this start, so the next one needs a higher counter.
+            if let Err(error) = self.0.identity.clear_suspicion().await {
+                tracing::warn!(%error, "cannot delete the file `outdated`: retrying at the next connection");
+            }
         }
         Ok(AdmittedStream { stream, input, key, theirs, knows, sent_report })
     }
@@ -227,17 +231,23 @@ impl Transport {
         if !is_expected && !self.peer_table().peers.is_empty() {
             return Err(DialError::Refused(answer.to_string()));
         }
-        // After a change of its address, a member answers where none was expected.
-        let is_member = is_expected || self.0.book.signed_peers().iter().any(|peer| peer.grant.public_key == key);
-        if !is_member {
-            return Ok(());
-        }
-        if let HelloReply::LogLost(reason) = answer {
-            let hook = self.0.hooks.read().log_lost.clone();
-            if let Some(hook) = hook {
-                hook(reason);
+        let recorded = match (answer, is_expected) {
+            (HelloReply::LogLost(reason), true) => {
+                let hook = self.0.hooks.read().log_lost.clone();
+                if let Some(hook) = hook {
+                    hook(reason);
+                }
+                Ok(())
             }
-        } else if let Err(error) = self.0.identity.mark_outdated().await {
+            (_, true) => self.0.identity.mark_outdated().await,
+            (HelloReply::LogLost(_), false) => Ok(()),
+            // A member at a new address looks like its clone.
+            _ if self.0.book.signed_peers().iter().any(|peer| peer.grant.public_key == key) => {
+                self.0.identity.suspect_outdated().await
+            }
+            _ => Ok(()),
+        };
+        if let Err(error) = recorded {
             tracing::warn!(%error, "cannot record that the data directory is outdated: retrying at the next refusal");
         }
         Ok(())

@@ -369,6 +369,50 @@ async fn copied_and_rolled_back_directories_are_refused() {
     drop(witness);
 }
 
+/// Stops a node, and returns a copy of its directory.
+async fn stop_and_copy(net: &TestNet, node: &TestNode) -> std::path::PathBuf {
+    let (disk, copy) = (net.runtime().disk, node.directory.with_extension("copy"));
+    node.transport.address_book().save().await.unwrap();
+    node.transport.shutdown().await;
+    disk.create_dir_all(&copy).await.unwrap();
+    for file in ["identity", "node-key", "peers"] {
+        disk.replace(&copy.join(file), disk.read(&node.directory.join(file)).await.unwrap()).await.unwrap();
+    }
+    copy
+}
+
+#[tokio::test]
+async fn the_refusal_of_a_clone_leaves_no_trace_once_a_member_admits_the_node() {
+    let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
+    let nodes = cluster(&net, directory.path(), 2).await;
+    nodes[1].transport.discover_peer("n0").await.unwrap();
+    let copies = [stop_and_copy(&net, &nodes[0]).await, stop_and_copy(&net, &nodes[1]).await];
+    let clone = TestNode::start_at(&net, &copies[0], "n0", "clone").await;
+    let twin = TestNode::start_at(&net, &copies[1], "n1", "twin").await;
+    hello_result(&twin, "clone").await.unwrap();
+    twin.transport.shutdown().await;
+
+    let refused = TestNode::start_at(&net, &nodes[1].directory, "n1", "n1").await;
+    assert!(matches!(refused.transport.discover_peer("clone").await, Err(DialError::Refused(_))));
+    assert!(!refused.transport.identity().is_known_outdated());
+    clone.transport.shutdown().await;
+    let _member = TestNode::start_at(&net, &nodes[0].directory, "n0", "n0").await;
+    hello_result(&refused, "n0").await.unwrap();
+    refused.transport.shutdown().await;
+    hello_result(&TestNode::start_at(&net, &nodes[1].directory, "n1", "n1").await, "n0").await.unwrap();
+}
+
+/// Repeats the hello while either side looks for the other's previous process.
+async fn hello_result(node: &TestNode, address: &str) -> Result<(), DialError> {
+    loop {
+        match node.transport.discover_peer(address).await {
+            Err(DialError::Retry(reason))
+                if reason.contains("previous process") || reason.contains("another process") => {}
+            answer => return answer.map(drop),
+        }
+    }
+}
+
 #[tokio::test]
 async fn the_connecting_node_checks_the_key_of_its_peer() {
     let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
