@@ -1,8 +1,8 @@
 //! A copy of a data directory cannot displace a member that runs (protocol.md, section 1). A copy always starts later than
 //! its original, so it has the higher start counter. Before this node admits a new process, it looks for the previous one.
-//! It also asks the leader, which alone knows the entries that the member has acknowledged.
+//! It also asks the other members, since only a leader of that time knows the entries that the member has acknowledged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -31,7 +31,7 @@ type NewProcess = (Incarnation, StartInfo, Option<LogId>);
 pub(super) enum StartCheck {
     Nothing,
     Duplicate,
-    RefusedByLeader,
+    RefusedByMember,
 }
 
 /// The start of each search and its outcome, by the incarnation and the nonce of the new process.
@@ -54,8 +54,8 @@ impl Transport {
         let outcome = *search.borrow();
         match outcome {
             Some(StartCheck::Nothing) => Ok(()),
-            Some(StartCheck::RefusedByLeader) => {
-                Err(HelloReply::Retry("the leader does not admit this process".into()))
+            Some(StartCheck::RefusedByMember) => {
+                Err(HelloReply::Retry("another member does not admit this process".into()))
             }
             Some(StartCheck::Duplicate) => Err(HelloReply::Refused(format!(
                 "this process has a copy of the data directory of the member at {address}, which was running: stop this process"
@@ -83,10 +83,10 @@ impl Transport {
         let (transport, (result, found)) = (self.clone(), watch::channel(None));
         tokio::spawn(async move {
             let questions =
-                join(transport.has_other_process(process, key, &address), transport.is_refused_by_leader(new));
+                join(transport.has_other_process(process, key, &address), transport.is_refused_by_member(new));
             result.send_replace(Some(match questions.await {
                 (true, _) => StartCheck::Duplicate,
-                (false, true) => StartCheck::RefusedByLeader,
+                (false, true) => StartCheck::RefusedByMember,
                 (false, false) => StartCheck::Nothing,
             }));
         });
@@ -96,13 +96,14 @@ impl Transport {
 
     /// Without an answer, this node decides alone: a lost leader must not keep out the voter that its successor needs.
     // The future is boxed because its call may open a connection, which may start a search.
-    fn is_refused_by_leader(&self, new: NewProcess) -> BoxFuture<'_, bool> {
+    fn is_refused_by_member(&self, new: NewProcess) -> BoxFuture<'_, bool> {
         Box::pin(async move {
-            let leader =
-                self.peer_table().leader.filter(|leader| ![new.0, self.0.identity.incarnation()].contains(leader));
-            let Some(leader) = leader else { return false };
-            let answer = self.call(leader, MessageKind::CheckStart, encode(&new), self.0.config.suspect_after);
-            answer.await.is_ok_and(|body| matches!(decode(&body), Ok(true)))
+            let mut members: BTreeSet<_> = self.muxes().iter().map(|mux| mux.peer().incarnation).collect();
+            members.extend(self.peer_table().leader);
+            members.retain(|member| ![new.0, self.0.identity.incarnation()].contains(member));
+            let ask = |member| self.call(member, MessageKind::CheckStart, encode(&new), self.0.config.suspect_after);
+            let questions: Vec<_> = members.into_iter().map(ask).collect();
+            join_all(questions).await.into_iter().flatten().any(|body| matches!(decode(&body), Ok(true)))
         })
     }
 

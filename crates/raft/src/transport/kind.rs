@@ -61,7 +61,7 @@ messages! {
     Activate = 42,
     /// Asks a node that is not a member of this cluster what it belongs to, and since when that cluster serves.
     Relatives = 43,
-    /// Asks the leader whether it would admit a new process of a member.
+    /// Asks a member whether it would admit a new process of a member.
     CheckStart = 44,
     /// Requests between members about a restore.
     Restore = 50,

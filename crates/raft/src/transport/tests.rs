@@ -402,6 +402,23 @@ async fn the_refusal_of_a_clone_leaves_no_trace_once_a_member_admits_the_node() 
     hello_result(&TestNode::start_at(&net, &nodes[1].directory, "n1", "n1").await, "n0").await.unwrap();
 }
 
+#[tokio::test]
+async fn a_member_admits_no_directory_that_a_connected_member_knows_to_be_old() {
+    let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
+    let nodes = cluster(&net, directory.path(), 3).await;
+    for (from, to) in [(1, "n0"), (2, "n0"), (2, "n1")] {
+        nodes[from].transport.discover_peer(to).await.unwrap();
+    }
+    let old = stop_and_copy(&net, &nodes[2]).await;
+    // Only n0 sees the second start, and no node leads.
+    let second = TestNode::start_at(&net, &nodes[2].directory, "n2", "n2").await;
+    hello_result(&second, "n0").await.unwrap();
+    second.transport.shutdown().await;
+    let rolled_back = TestNode::start_at(&net, &old, "n2", "n2").await;
+    let error = hello_result(&rolled_back, "n1").await.unwrap_err();
+    assert_eq!(error.to_string(), "another member does not admit this process");
+}
+
 /// Repeats the hello while either side looks for the other's previous process.
 async fn hello_result(node: &TestNode, address: &str) -> Result<(), DialError> {
     loop {
