@@ -104,8 +104,6 @@ pub(super) async fn run_join_loop(node: Node, runtime: Runtime, configured: Join
 /// Lets the node ask its targets about their clusters.
 pub(super) fn share_targets(node: &Node, configured: &JoinTargets) {
     let configured = configured.clone();
-    // No target is known to be a member before the first contact.
-    node.raft.transport().set_has_vacancy(true);
     node.set_target_source(Box::new(move |node| {
         // Only `current` starts a search.
         let search = (!configured.has_searched()).then(|| Target { name: "auto_join".into(), addresses: Vec::new() });

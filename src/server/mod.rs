@@ -193,6 +193,8 @@ impl Node {
             syncs.observe_fsync(took);
             recorder.observe_sync(took);
         });
+        // No target is known to be a member before the first contact.
+        raft.transport().set_has_vacancy(config.storage.has_join_targets());
         core.node.load_cluster_state().await.map_err(ServerError::State)?;
         core.node.set_challenge_fetcher(join::request_challenge);
         core.mounts.set_environment(Arc::clone(&environment.0));

@@ -103,7 +103,7 @@ impl<'a> FoundingGuard<'a> {
     /// # Errors
     /// If a target answers that it has a cluster, or is founding one.
     pub(crate) async fn for_init(node: &'a Node) -> Result<FoundingGuard<'a>> {
-        let (guard, deadline) = (FoundingGuard::new(node), Instant::now() + ANSWER_DEADLINE);
+        let (guard, deadline) = (FoundingGuard::new(node), Instant::now() + 3 * ANSWER_DEADLINE);
         guard.set(FoundingState::Claiming);
         loop {
             let targets = node.targets();
