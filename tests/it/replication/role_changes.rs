@@ -250,11 +250,28 @@ async fn a_secondary_keeps_its_data_when_it_copies_a_rebuilt_primary() {
         .await
         .expect("a new primary");
     b.until_in_step_with(&rebuilt).await;
+    assert_saved_before_copy(&a, &b).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secondary_keeps_its_data_when_it_copies_a_restored_primary() {
+    let (a, b, _) = sites().await;
+    let snapshot = a.node.save_snapshot(&a.root).await.expect("a snapshot");
+    a.write("only-copy").await;
+    b.until_in_step_with(&a).await;
+    a.node.restore_snapshot(snapshot).await.expect("a restore");
+    b.until_in_step_with(&a).await;
+    assert_saved_before_copy(&a, &b).await;
+}
+
+/// Checks that the last file that the secondary `b` has saved has the secret `only-copy` of the primary `a`.
+async fn assert_saved_before_copy(a: &Site, b: &Site) {
     let files = std::fs::read_dir(b.data.path()).expect("a folder").map(|entry| entry.expect("a file").path());
-    let turn = |path: &std::path::Path| {
-        path.file_name()?.to_str()?.strip_prefix("before-copy-")?.split('-').next()?.parse::<u64>().ok()
+    let position = |path: &std::path::Path| {
+        let numbers = path.file_stem()?.to_str()?.strip_prefix("before-copy-")?.split('-');
+        numbers.map(|number| number.parse().ok()).collect::<Option<Vec<u64>>>()
     };
-    let kept = std::fs::read(files.max_by_key(|path| turn(path)).expect("a file")).expect("a snapshot");
+    let kept = std::fs::read(files.max_by_key(|path| position(path)).expect("a file")).expect("a snapshot");
     let mut rescue = Site::start().await;
     rescue.node.restore_snapshot(kept).await.expect("a restore");
     rescue.node.unseal_with(&a.node.share).await;

@@ -10,10 +10,11 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 
+use super::ancestry::{Ancestry, lost_writes_error};
 use super::connection::Connection;
 use super::messages::{CheckpointInfo, ClusterInfo, SiteRequest};
 use super::ranges::{self, KeyBounds, RangeSummary};
-use super::records::Primary;
+use super::records::{self, LostWrites, Primary};
 use super::status::{NEVER_CURRENT, PullPhase};
 use super::{Replication, lock};
 use holdfast_backend::logical::{Error, Result};
@@ -86,6 +87,10 @@ impl Replication {
         let is_current = about.reign <= opened.at.reign;
         let earlier = site.standing.followed.and_then(|followed| followed.current_at);
         let current_at = if is_current { current_at } else { earlier.unwrap_or(NEVER_CURRENT) };
+        let ancestry = match site.standing.position() {
+            Some(own) => self.find_ancestry(line, &about, own, opened.at).await?,
+            None => Ancestry::Uncertain,
+        };
         // A seal that cannot take the primary's keys is found before the long part.
         self.site_writes_for_copy(&opened).await?;
         tracing::info!(from = line.address, keys = opened.keys, "replication: comparing all records with the primary");
@@ -102,12 +107,13 @@ impl Replication {
         let mut incoming = IncomingFile::begin(self.raft.disk(), self.raft.data_dir(), FILE_NAME, opened.bytes).await?;
         let mut differences = DifferingRanges::default();
         let written = match copying.write_ranges(&mut incoming, &mut differences).await {
-            Ok(()) => copying.save_lost_writes(primary, &differences.bounds).await,
+            Ok(()) => copying.save_lost_writes(primary, ancestry, &differences.bounds).await,
             failed => failed,
         };
         drop(copying);
         let found = differences.offsets.len();
-        if written.is_err() && found <= partial.as_ref().map_or(0, |partial| partial.fetched.len()) {
+        let is_useful = found > partial.as_ref().map_or(0, |partial| partial.fetched.len());
+        if written.is_err() && (!is_useful || ancestry == Ancestry::Lost) {
             incoming.discard().await;
             return written;
         }
@@ -240,19 +246,35 @@ impl CopyAttempt<'_> {
     }
 
     /// Keeps a snapshot of the data that the copy overwrites, unless the primary has certainly had it. A former primary
-    /// may have rotated a key after the fork, and a primary that was recovered or rebuilt may have lost anything.
-    async fn save_lost_writes(&self, primary: &Primary, differing: &[KeyBounds]) -> Result<()> {
-        let (standing, at) = (&self.site.standing, self.opened.at);
-        let is_ancestor = |own: Position| (own.reign, own.term) == (at.reign, at.term) && own.index <= at.index;
-        if differing.is_empty() || standing.position().is_some_and(is_ancestor) {
+    /// may have rotated a key after the fork, and a primary that was restored or rebuilt may lack anything.
+    ///
+    /// # Errors
+    /// If the copy must wait: for disk space, or for an operator.
+    async fn save_lost_writes(&self, primary: &Primary, ancestry: Ancestry, differing: &[KeyBounds]) -> Result<()> {
+        let (standing, raft) = (&self.site.standing, &self.replication.raft);
+        // A primary on a rolled-back disk may use its terms and indexes again, so that only the content differs.
+        let is_diverged = standing.followed.is_some_and(|followed| followed.diverged);
+        let (turn, reign) = (standing.turn, primary.own_reign.filter(|_| standing.followed.is_none()));
+        // A repeated attempt gets the same name.
+        let name = match (ancestry, reign) {
+            _ if differing.is_empty() => return Ok(()),
+            (Ancestry::Lost, _) => {
+                let record = records::put(records::LOST_WRITES, &LostWrites(self.opened.at));
+                self.replication.commit_if_same_mode(self.site, vec![record]).await?;
+                return Err(lost_writes_error());
+            }
+            (Ancestry::Continued, _) if !is_diverged => return Ok(()),
+            (Ancestry::Continued, _) => format!("before-copy-{turn}-diverged.snap"),
+            (Ancestry::Uncertain, Some(reign)) => format!("lost-in-reign-{reign}.snap"),
+            (Ancestry::Uncertain, None) => {
+                format!("before-copy-{turn}-{}.snap", standing.position().map_or(0, |own| own.index))
+            }
+        };
+        let path = raft.data_dir().join(name);
+        // A divergence whose cause stays is mended again and again, which must not fill the disk.
+        if ancestry == Ancestry::Continued && raft.disk().open(&path, FileOptions::READ).await.is_ok() {
             return Ok(());
         }
-        let reign = primary.own_reign.filter(|_| standing.followed.is_none());
-        // A repeated attempt gets the same name.
-        let path = self.replication.raft.data_dir().join(match reign {
-            Some(reign) => format!("lost-in-reign-{reign}.snap"),
-            None => format!("before-copy-{}-{}.snap", standing.turn, standing.position().map_or(0, |own| own.index)),
-        });
         (self.replication.snapshot_saver)(path.clone()).await.map_err(|error| {
             Error::Unavailable(format!(
                 "the copy waits until {} can keep the data that it undoes: {error}",

@@ -14,6 +14,9 @@ use holdfast_raft::log_steps::StepBatch;
 use holdfast_raft::sites::{Mode, Position};
 use holdfast_raft::state::SetHash;
 
+/// The cluster version from which a primary answers [`SiteRequest::TermAt`].
+pub(super) const TERMS_VERSION: u32 = 8;
+
 /// A request to a node of another site.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum SiteRequest {
@@ -31,6 +34,8 @@ pub(super) enum SiteRequest {
     Fetch { at: Position, from: Bytes, to: Option<Bytes> },
     /// Returns whether another secondary has stopped asking, so that it may have been promoted.
     Siblings,
+    /// Returns the term of the entry at this index, if the log still has it. It needs [`TERMS_VERSION`].
+    TermAt(u64),
 }
 
 /// A node's view of its cluster.

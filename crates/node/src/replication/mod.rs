@@ -11,11 +11,13 @@
 //! | `serve` | a primary's answers |
 //! | `connection`, `pull`, `peer_order` | a secondary's connection, its loop, and the order in which it asks the primary's members |
 //! | `ranges`, `copy` | the first copy, a gap in the log and a failback: compare ranges, fetch those that differ |
+//! | `ancestry` | whether the primary has had the writes that a copy overwrites |
 //! | `seals` | a secondary's seal and secrets beside the primary's keys |
 //! | `fence` | stops a primary when a later one exists |
 //! | `status` | lag, status and metrics |
 
 mod activation;
+mod ancestry;
 mod connection;
 mod copy;
 mod fence;

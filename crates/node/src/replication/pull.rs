@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::ancestry::lost_writes_error;
 use super::connection::Connection;
 use super::copy::PartialCopy;
 use super::messages::{ClusterInfo, SiteRequest, StepsReply};
@@ -113,6 +114,9 @@ impl Replication {
         let about: ClusterInfo = line.call(&SiteRequest::About { confirmed: true }).await?;
         lock(&self.progress).reception.has_source = about.is_confirmed;
         self.store_primary_info(&about, pulling).await?;
+        if records::has_lost_writes(&self.site()) {
+            return Err(lost_writes_error());
+        }
         let listen = async {
             loop {
                 lock(&self.progress).reception.record_contact(line.last_received_at());

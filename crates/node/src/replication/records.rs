@@ -11,7 +11,7 @@ use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
 use holdfast_raft::command::Write;
 use holdfast_raft::grant::{PublicKey, SignatureBytes};
-use holdfast_raft::sites::Mode;
+use holdfast_raft::sites::{Mode, Position};
 use holdfast_raft::state::Site;
 
 /// Prefix of the names of [`Secondary`] records. The operator's name for the secondary follows.
@@ -34,6 +34,18 @@ pub(super) const NEWS: &[u8] = b"news";
 
 /// Name of the [`PendingShares`] record.
 pub(super) const NEW_SHARES: &[u8] = b"new-shares";
+
+/// Name of the [`LostWrites`] record.
+pub(super) const LOST_WRITES: &[u8] = b"lost-writes";
+
+/// On a secondary: the position of its primary when that was found to lack writes which this site has. The evidence
+/// vanishes when the primary's log moves on, so it is stored. Each change of the mode or the primary deletes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LostWrites(pub Position);
+
+impl Record for LostWrites {
+    const NAME: &'static str = "record of the primary's lost writes";
+}
 
 impl Record for ReignReport {
     const NAME: &'static str = "record of the primary's last report";
@@ -191,6 +203,10 @@ pub(super) fn reign_report(site: &Site) -> Option<ReignReport> {
     site.record(NEWS).ok()?
 }
 
+pub(super) fn has_lost_writes(site: &Site) -> bool {
+    site.names().any(|name| name == LOST_WRITES)
+}
+
 pub(super) fn pending_shares(site: &Site) -> Option<PendingShares> {
     site.record(NEW_SHARES).ok()?
 }
@@ -263,6 +279,7 @@ mod tests {
         let primary = Primary { peer: peer([7; 32]), name: "n".into(), entrance: None, version: 3, own_reign: Some(2) };
         codec::assert_stored_as(&primary, &format!("01{of_peer}016e00030102"));
         codec::assert_stored_as(&ReignReport { reign: 2, is_demoted: true }, "010201");
+        codec::assert_stored_as(&LostWrites(Position { reign: 1, term: 2, index: 3 }), "01010203");
         codec::assert_stored_as(&PendingShares(vec![("k".into(), "v".into())]), "0101016b0176");
         let claim = PromotionClaim::sign(&SigningKey::from_bytes(&[1; 32]), "set", 2);
         let signature = hex::encode(postcard::to_allocvec(&claim.signature).unwrap());

@@ -91,6 +91,7 @@ impl Replication {
             SiteRequest::Fetch { at, from, to } => {
                 self.read_range(cluster_id, at, (from, to)).await.map(|bytes| encode(&bytes))
             }
+            SiteRequest::TermAt(index) => Ok(encode(&self.raft.term_at(index))),
             SiteRequest::Siblings => Ok(encode(&self.has_silent_sibling(cluster_id).await)),
         };
         plant!("revoked-while-waiting", return answer.map_err(|error| error.to_string()));

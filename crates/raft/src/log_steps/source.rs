@@ -106,6 +106,11 @@ impl Raft {
         all.insert(secondary.to_string(), (index, now));
     }
 
+    /// Returns the term of the entry at `index`; `None` if the log does not reach there.
+    pub fn term_at(&self, index: u64) -> Option<u64> {
+        self.inner().log.term_at_or_purged(index)
+    }
+
     /// Returns the next steps between `after` and `head`, which this node has applied. Returns `None` if this node
     /// cannot continue from `after`: its log is purged or has another entry there, or the state was replaced since.
     ///
