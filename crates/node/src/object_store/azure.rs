@@ -187,6 +187,9 @@ impl AzureClient {
             }
         };
         let answer = self.http.send_binary(request.with_secret(http::header::AUTHORIZATION, &authorization)?).await?;
+        if let (Credentials::Tokens(tokens), 401 | 403) = (&self.access, answer.status.as_u16()) {
+            tokens.forget_token();
+        }
         match answer.status {
             StatusCode::OK | StatusCode::CREATED | StatusCode::ACCEPTED | StatusCode::PARTIAL_CONTENT => Ok(answer),
             _ => Err(StoreError::from_response(doing, &answer)),

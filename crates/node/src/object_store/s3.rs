@@ -289,9 +289,11 @@ impl S3Client {
         ) {
             return Ok(Ok(answer));
         }
-        if let Credentials::Aws { client, .. } = &self.access {
-            // The credentials may have been replaced at their source.
-            client.clear_cache();
+        // The credentials may have expired, or may have been replaced at their source.
+        match (&self.access, answer.status.as_u16()) {
+            (Credentials::Aws { client, .. }, _) => client.clear_cache(),
+            (Credentials::Google { tokens, .. }, 401 | 403) => tokens.clear_cache(),
+            (Credentials::Google { .. }, _) => {}
         }
         Ok(Err(StoreError::from_response(doing, &answer)))
     }

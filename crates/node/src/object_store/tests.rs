@@ -352,3 +352,33 @@ async fn the_timeout_of_an_upload_depends_on_its_size() {
         assert!(seconds.contains(&start.elapsed().as_secs()), "{bytes} bytes: {:?}", start.elapsed());
     }
 }
+
+/// Sends two requests that the store answers with `status`. Returns the number of tokens that the client has fetched.
+async fn count_tokens(options: Options, token: serde_json::Value, status: u16) -> usize {
+    let web = FakeWebServer::new(move |asked| match asked.authority.as_str() {
+        "store.test:80" => make_response(status, ""),
+        _ => make_response(200, token.clone()),
+    });
+    let store = Store::new(&web.runtime(), options, &Arc::default()).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(store.put_bytes("a", Bytes::new()).await.is_ok(), status == 200);
+    }
+    web.take_requests().iter().filter(|asked| asked.line.contains("/token")).count()
+}
+
+#[tokio::test]
+async fn an_expired_or_refused_token_is_replaced() {
+    let azure = || {
+        let access = AzureAccess::Tokens { client_id: None, takes_secret: false };
+        let endpoint = Some("http://store.test".into());
+        Options::Azure(AzureOptions { container: "c".into(), account: "a".into(), endpoint, environment: None, access })
+    };
+    let fresh = json!({ "access_token": "t", "expires_in": 86400 });
+    for (status, count) in [(200, 1), (401, 2), (403, 2)] {
+        for options in [azure(), s3_store(S3Access::Google(None))] {
+            assert_eq!(count_tokens(options, fresh.clone(), status).await, count, "{status}");
+        }
+    }
+    let cached = json!({ "access_token": "t", "expires_in": "86400", "expires_on": "1" });
+    assert_eq!(count_tokens(azure(), cached, 200).await, 2);
+}

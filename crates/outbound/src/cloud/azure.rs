@@ -247,7 +247,7 @@ impl TokenProvider {
             }
             (None, None) => return Ok(None),
         };
-        parse_token_response(&self.http.send(request).await?, &source).map(Some)
+        parse_token_response(&self.http.send(request).await?, &source, &self.runtime.clock).map(Some)
     }
 
     async fn managed_token(&self) -> Result<(Secret, Duration), TokenError> {
@@ -261,7 +261,11 @@ impl TokenProvider {
         if let Some((endpoint, header)) = self.service_endpoint() {
             let request = Request::get(format!("{endpoint}?api-version=2019-08-01&{query}"));
             let request = request.with_secret(HeaderName::from_static("x-identity-header"), header)?;
-            return parse_token_response(&fetch_metadata(&self.direct, request).await?, "the identity of this service");
+            return parse_token_response(
+                &fetch_metadata(&self.direct, request).await?,
+                "the identity of this service",
+                &self.runtime.clock,
+            );
         }
         if variable(&self.env, "IDENTITY_ENDPOINT").and(variable(&self.env, "IMDS_ENDPOINT")).is_some() {
             return Err(unsupported("the identity of Azure Arc (IMDS_ENDPOINT)"));
@@ -271,7 +275,7 @@ impl TokenProvider {
         // The metadata service answers 404 while it is being updated.
         match answer.status.as_u16() {
             404 => Err(TokenError::Busy(describe(&answer, source))),
-            _ => parse_token_response(&answer, source),
+            _ => parse_token_response(&answer, source, &self.runtime.clock),
         }
     }
 

@@ -133,7 +133,7 @@ impl TokenProvider {
     async fn machine_token(&self) -> Result<(Secret, Duration), TokenError> {
         self.runtime.check_server_identity().map_err(|error| TokenError::Settings(error.to_string()))?;
         let answer = fetch_metadata(&self.direct, self.metadata_request("default/token")).await?;
-        parse_token_response(&answer, "the identity of this machine")
+        parse_token_response(&answer, "the identity of this machine", &self.runtime.clock)
     }
 
     fn metadata_request(&self, path: &str) -> Request {
@@ -187,7 +187,11 @@ impl TokenProvider {
         let form =
             [("grant_type", "refresh_token"), field("refresh_token"), field("client_id"), field("client_secret")];
         let url = user["token_uri"].as_str().unwrap_or("https://oauth2.googleapis.com/token");
-        parse_token_response(&self.http.send(form_request(url, &form)).await?, &format!("the user of {file}"))
+        parse_token_response(
+            &self.http.send(form_request(url, &form)).await?,
+            &format!("the user of {file}"),
+            &self.runtime.clock,
+        )
     }
 
     /// Exchanges the workload's token for a token of Google (google.aip.dev/auth/4117).
@@ -220,7 +224,7 @@ impl TokenProvider {
         ];
         let source = format!("the workload identity of {file}");
         let answer = self.http.send(form_request(text("token_url"), &own)).await?;
-        let (token, life) = parse_token_response(&answer, &source)?;
+        let (token, life) = parse_token_response(&answer, &source, &self.runtime.clock)?;
         match text("service_account_impersonation_url") {
             "" => Ok((token, life)),
             _ => self.impersonate(account, &token, &source).await,

@@ -116,10 +116,16 @@ fn form_request(url: &str, fields: &[(&str, &str)]) -> Request {
 }
 
 /// Reads token and lifetime from the answer of a token service. Some services send numbers as text.
-fn parse_token_response(answer: &BufferedResponse, source: &str) -> Result<(Secret, Duration), TokenError> {
+fn parse_token_response(
+    answer: &BufferedResponse,
+    source: &str,
+    clock: &Clock,
+) -> Result<(Secret, Duration), TokenError> {
     let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    let seconds = &body["expires_in"];
-    let seconds = seconds.as_u64().or_else(|| seconds.as_str()?.parse().ok()).unwrap_or(0);
+    let number = |name: &str| body[name].as_u64().or_else(|| body[name].as_str()?.parse().ok());
+    // Azure caches its tokens, and counts `expires_in` from their issue.
+    let left = number("expires_on").map(|end| end.saturating_sub(u64::try_from(clock.now().seconds()).unwrap_or(0)));
+    let seconds = number("expires_in").into_iter().chain(left).min().unwrap_or(0);
     match body["access_token"].as_str() {
         Some(token) if answer.status == 200 => Ok((token.into(), Duration::from_secs(seconds))),
         _ => Err(response_error(answer, source)),

@@ -78,6 +78,10 @@ impl AzureKeyVault {
         Ok(self.tokens.access_token(secret.as_ref()).await?)
     }
 
+    pub(crate) fn forget_token(&self) {
+        self.tokens.clear_cache();
+    }
+
     /// Sends a request for a key: `NAME/VERSION`, or `NAME/` for the newest version.
     async fn call(&self, operation: &str, key: &str, value: &[u8]) -> Result<Value, KmsError> {
         // Government clouds and Azure Stack get new versions of the API late.
