@@ -8,6 +8,7 @@ mod s3;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -215,11 +216,22 @@ impl Store {
             }
             let parts = parts.as_slice();
             // The store joins the parts, which takes longer for a larger object.
-            self.send_with_retries(len, || match &self.api {
-                StoreClient::S3(s3) => Box::pin(s3.complete_upload(name, upload, parts)),
-                StoreClient::Azure(azure) => Box::pin(azure.complete_upload(name, parts)),
-            })
-            .await
+            let tries = AtomicU32::new(0);
+            let completed = self.send_with_retries(len, || {
+                tries.fetch_add(1, Ordering::Relaxed);
+                match &self.api {
+                    StoreClient::S3(s3) => Box::pin(s3.complete_upload(name, upload, parts)),
+                    StoreClient::Azure(azure) => Box::pin(azure.complete_upload(name, parts)),
+                }
+            });
+            let completed = completed.await;
+            match completed {
+                // An earlier try may have completed the upload. The list that follows decides.
+                Err(error) if error.code.as_deref() == Some("NoSuchUpload") && tries.load(Ordering::Relaxed) > 1 => {
+                    Ok(())
+                }
+                completed => completed,
+            }
         };
         let done = done.await;
         if let (Err(_), StoreClient::S3(s3)) = (&done, &self.api) {

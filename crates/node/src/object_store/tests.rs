@@ -382,3 +382,28 @@ async fn an_expired_or_refused_token_is_replaced() {
     let cached = json!({ "access_token": "t", "expires_in": "86400", "expires_on": "1" });
     assert_eq!(count_tokens(azure(), cached, 200).await, 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_counts_if_the_answer_to_its_completion_was_lost() {
+    let completions = AtomicU32::new(0);
+    let web = FakeWebServer::new(move |asked| match asked.line.split_once(' ') {
+        Some(("POST", target)) if target.contains("uploadId") => match completions.fetch_add(1, Ordering::Relaxed) {
+            0 => make_response(503, ""),
+            _ => make_response(404, "<Error><Code>NoSuchUpload</Code></Error>"),
+        },
+        Some(("PUT", _)) => {
+            let mut response = make_response(200, "");
+            response.headers_mut().insert(http::header::ETAG, HeaderValue::from_static("part"));
+            response
+        }
+        _ if asked.authority == "store.test:80" => make_response(200, "<Result><UploadId>1</UploadId></Result>"),
+        _ => make_response(200, json!({ "access_token": "t", "expires_in": 3600 })),
+    });
+    let runtime = web.runtime();
+    let store = Store::new(&runtime, s3_store(S3Access::Google(None)), &Arc::default()).await.unwrap();
+    let disk = holdfast_base::runtime::mem_disk::MemDisk::new().disk();
+    disk.replace(Path::new("/a"), "ab".into()).await.unwrap();
+    let file = disk.open(Path::new("/a"), holdfast_base::runtime::disk::FileOptions::READ).await.unwrap();
+    assert_eq!(store.put_in_parts("a", &file, 2, 1).await, Ok(()));
+    assert!(store.put_in_parts("a", &file, 2, 1).await.is_err(), "the first try finds no upload");
+}
