@@ -14,7 +14,7 @@ use holdfast_backend::logical::{Error, Response, Result, data_text};
 use holdfast_backend::objects::ObjectKind;
 use holdfast_backend::{Backend, BoxResult, Call, Description, MountRecovery, MountTxn, Recover, fields};
 
-pub(crate) use import::encode_imported;
+pub(crate) use import::{encode_imported, fail_if_too_deep};
 
 pub struct Kv1;
 

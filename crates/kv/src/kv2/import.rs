@@ -100,8 +100,11 @@ fn import_data(import: &mut Import<'_>, root: &str, salt: &str, path: &str, numb
     let hash = salted_sha256(salt, &format!("{path}|{number}"));
     let bytes = import.get(&format!("{root}versions/{}/{}", &hash[..3], &hash[3..]))?;
     let bytes = bytes.ok_or_else(|| ImportError::unusable("the data of this version is missing"))?;
-    let data: Value = serde_json::from_slice(&StoredData::decode(&*bytes)?.json)
-        .map_err(|_| ImportError::unusable("the data of this version is not JSON"))?;
+    let json = StoredData::decode(&*bytes)?.json;
+    let data: Value = serde_json::from_slice(&json).map_err(|_| {
+        let name = format!("{}{path} in version {number}", import.mount.path);
+        kv1::fail_if_too_deep(&name, &json, ImportError::unusable("the data of this version is not JSON"))
+    })?;
     let mut draft = Draft::default();
     record::store_data(&mut draft, path, number, &data);
     import.count("versions");
@@ -227,6 +230,20 @@ mod tests {
             let third = mount.read("data/app/db", json!({ "version": 3 })).unwrap().data.unwrap();
             assert_eq!(third["metadata"]["destroyed"], true);
             assert_eq!(mount.read("data/app/db", json!({})).unwrap().data.unwrap()["data"]["n"], 4);
+        }
+    }
+
+    #[test]
+    fn a_deep_version_ends_the_import() {
+        for mut example in examples() {
+            let root = example.mount.backend_aware_uuid.clone();
+            let salt = String::from_utf8(example.records[&format!("{root}/salt")].clone()).unwrap();
+            let hash = salted_sha256(&salt, "app/db|3");
+            let json = format!("{}1{}", r#"{"a":"#.repeat(150), "}".repeat(150)).into_bytes();
+            let key = format!("{root}/versions/{}/{}", &hash[..3], &hash[3..]);
+            example.records.insert(key, StoredData { json }.encode_to_vec());
+            let imported = TestMount::new(Kv2).import(example.product, &example.mount, &example.records);
+            assert!(matches!(imported, Err(ImportError::Failed(text)) if text.contains("app/db in version 3")));
         }
     }
 
