@@ -69,7 +69,7 @@ pub(super) async fn write_contents(
     let file = path.create(FileOptions { truncate: true, ..FileOptions::WRITE }).await?;
     let contents = contents.await?;
     let seal = SealDigest::of_record(&contents.get(schema::key(Kind::SealConfig, b"")).await?.unwrap_or_default());
-    let (index, content) = (contents.checkpoint().manifest().meta.index(), contents.site().await?.content);
+    let (index, content) = (contents.meta().index(), contents.site().await?.content);
     let mut parts = stream_archive(core, unsealed, contents);
     let (mut reader, mut size, mut look_at) = (Reader::default(), 0, 0);
     while let Some(part) = parts.recv().await {

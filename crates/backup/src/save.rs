@@ -31,8 +31,7 @@ pub(crate) async fn save_archive(core: &Core, unsealed: &UnsealedKeys) -> Result
 
 /// Returns a state that contains all writes that were acknowledged before.
 pub(crate) async fn open_checkpoint(core: &Core) -> Result<CheckpointReader> {
-    let checkpoint = core.raft.checkpoint_now().await.map_err(Error::Unavailable)?;
-    Ok(CheckpointReader::open(&core.runtime.offload, checkpoint).await?)
+    core.raft.read_state_now().await.map_err(Error::Unavailable)
 }
 
 /// Returns the parts of an archive of `contents`. After a failure, they end before the archive does.
@@ -118,7 +117,7 @@ pub(crate) fn kind_names() -> std::collections::BTreeMap<u8, String> {
 }
 
 fn archive_meta(core: &Core, unsealed: Option<&UnsealedKeys>, contents: &CheckpointReader, extent: StateSize) -> Meta {
-    let meta = &contents.checkpoint().manifest().meta;
+    let meta = contents.meta();
     let (index, term) = meta.applied.as_ref().map_or((0, 0), |id| (id.index, id.leader_id.term));
     let voters: Vec<_> = meta.membership.membership().voter_ids().collect();
     let servers: Vec<_> = meta

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::Raft;
+use crate::snapshot::CheckpointReader;
 
 /// Deadline of a checkpoint, which hashes all new files.
 const CHECKPOINT_DEADLINE: Duration = Duration::from_secs(50);
@@ -45,5 +46,23 @@ impl Raft {
         };
         let taken = tokio::time::timeout(CHECKPOINT_DEADLINE, taken).await;
         taken.unwrap_or_else(|_| Err("could not take a checkpoint in time: check the free disk space".into()))
+    }
+
+    /// Opens a state with all writes that were acknowledged before. A node whose files were deleted can take no
+    /// checkpoint. It refuses writes, so it reads the state that it still has open.
+    ///
+    /// # Errors
+    /// If there is no quorum, or the disk fails or is full.
+    pub async fn read_state_now(&self) -> Result<CheckpointReader, String> {
+        let offload = &self.inner().runtime.offload;
+        let opened = match self.checkpoint_now().await {
+            Ok(checkpoint) => CheckpointReader::open(offload, checkpoint).await.map_err(|error| error.to_string()),
+            Err(error) => Err(error),
+        };
+        if opened.is_ok() || !self.inner().log.is_deleted() || self.fault().is_some() {
+            return opened;
+        }
+        self.read_index().await.map_err(|error| error.to_string())?;
+        CheckpointReader::of_engine(offload, self.state().open_engine()).await.map_err(|error| error.to_string())
     }
 }

@@ -281,7 +281,8 @@ impl StateMachine {
     async fn require_space(&self) -> io::Result<()> {
         let image = if self.options.engine == EngineKind::Memory { self.image_bytes() } else { 0 };
         let fits = self.home.free_space().await >= SPARE_BYTES + 2 * (self.unflushed + image);
-        if fits { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+        // A flush into a deleted directory would fault the state, which may be the last copy of the data.
+        if fits && !self.home.is_deleted().await { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
     }
 
     fn image_bytes(&self) -> u64 {

@@ -20,7 +20,7 @@ pub(crate) fn move_data_aside(node: &mut Node) {
     std::fs::rename(node.data_dir(), node.folder.join("old-data")).expect("its data");
 }
 
-pub(super) fn restore_at_start(node: &mut Node, snapshot: &Path) {
+pub(crate) fn restore_at_start(node: &mut Node, snapshot: &Path) {
     node.spawn(&[&format!("-config={}", node.config_path().display()), &format!("-restore={}", snapshot.display())]);
     node.wait_for_api();
 }

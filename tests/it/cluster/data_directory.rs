@@ -3,6 +3,7 @@
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use crate::backup::copies::{move_data_aside, restore_at_start, save_snapshot};
 use crate::support::node::list_tree;
 use crate::support::{Cluster, ExtraConfig, poll_until};
 
@@ -76,6 +77,26 @@ fn a_start_keeps_the_files_of_an_operator() {
     cluster.nodes[0].start();
     cluster.unseal_all();
     assert_eq!(files.iter().filter(|file| !file.exists()).collect::<Vec<_>>(), Vec::<&PathBuf>::new());
+}
+
+#[test]
+fn a_sole_node_whose_files_were_deleted_saves_a_snapshot() {
+    let mut cluster = Cluster::start_ready(1);
+    assert!(cluster.put(0, "app", "flushed"));
+    save_snapshot(&cluster);
+    assert!(cluster.put(0, "other", "in memory"));
+    for path in list_tree(&cluster.nodes[0].data_dir()).iter().filter(|path| path.is_file()) {
+        std::fs::remove_file(path).expect("a file");
+    }
+    cluster.nodes[0].wait_for_log(&["save a snapshot before it stops"]);
+    let snapshot = save_snapshot(&cluster);
+    assert_eq!(cluster.read(0, "app").as_deref(), Some("flushed"));
+
+    move_data_aside(&mut cluster.nodes[0]);
+    restore_at_start(&mut cluster.nodes[0], &snapshot);
+    cluster.unseal(&cluster.nodes[0]);
+    assert_eq!(poll_until("the restored node serves", 30, || cluster.read(0, "app")), "flushed");
+    assert_eq!(cluster.read(0, "other").as_deref(), Some("in memory"));
 }
 
 #[test]

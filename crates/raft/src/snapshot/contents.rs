@@ -7,7 +7,8 @@ use bytes::Bytes;
 
 use super::Checkpoint;
 use crate::state::engine::Engine;
-use crate::state::{Pair, Site, StateSize, VersionedValue};
+use crate::state::size::SizeCounter;
+use crate::state::{Pair, Site, StateMeta, StateSize, VersionedValue};
 use holdfast_base::records::schema;
 use holdfast_base::runtime::{Offload, Pool};
 
@@ -18,7 +19,10 @@ const PAGE_BYTES: usize = 1 << 20;
 pub struct CheckpointReader {
     engine: Engine,
     offload: Offload,
-    checkpoint: Checkpoint,
+    meta: StateMeta,
+    counted: SizeCounter,
+    /// `None` for the open state, whose pages fail if it changes.
+    checkpoint: Option<Checkpoint>,
 }
 
 impl CheckpointReader {
@@ -27,11 +31,25 @@ impl CheckpointReader {
         let manifest = checkpoint.manifest();
         let engine =
             Engine::open_read_only(manifest.engine, checkpoint.disk(), offload, checkpoint.directory()).await?;
-        Ok(CheckpointReader { engine, offload: offload.clone(), checkpoint })
+        let (meta, counted) = (manifest.meta.clone(), checkpoint.size_counter().clone());
+        Ok(CheckpointReader { engine, offload: offload.clone(), meta, counted, checkpoint: Some(checkpoint) })
     }
 
-    pub fn checkpoint(&self) -> &Checkpoint {
-        &self.checkpoint
+    /// Reads an open state that nothing writes to. This needs no new file.
+    pub(crate) async fn of_engine(offload: &Offload, engine: Engine) -> io::Result<CheckpointReader> {
+        let reader = engine.clone();
+        let meta = offload.run(Pool::State, move || reader.meta()).await?;
+        Ok(CheckpointReader {
+            engine,
+            offload: offload.clone(),
+            meta,
+            counted: SizeCounter::default(),
+            checkpoint: None,
+        })
+    }
+
+    pub fn meta(&self) -> &StateMeta {
+        &self.meta
     }
 
     /// Returns the pairs from `from` on, in order, that fit into a page; empty if there are no more.
@@ -58,7 +76,7 @@ impl CheckpointReader {
         mut page: Vec<u8>,
         put: fn(&mut Vec<u8>, &[u8], &[u8]),
     ) -> io::Result<(Vec<u8>, Option<Vec<u8>>)> {
-        let engine = self.engine.clone();
+        let (engine, open_at) = (self.engine.clone(), self.checkpoint.is_none().then_some(self.meta.applied));
         let write = move || {
             let mut next = None;
             page.clear();
@@ -70,7 +88,10 @@ impl CheckpointReader {
                 next = Some(schema::key_after(key));
                 ControlFlow::Break(())
             })?;
-            Ok((page, next))
+            match open_at {
+                Some(applied) if engine.meta()?.applied != applied => Err(io::Error::other("the state has changed")),
+                _ => Ok((page, next)),
+            }
         };
         self.offload.run(Pool::State, write).await
     }
@@ -83,7 +104,7 @@ impl CheckpointReader {
 
     /// Returns the standing in replication at this checkpoint.
     pub async fn site(&self) -> io::Result<Site> {
-        let (engine, meta) = (self.engine.clone(), self.checkpoint.manifest().meta.clone());
+        let (engine, meta) = (self.engine.clone(), self.meta.clone());
         self.offload.run(Pool::State, move || Site::read(&engine, &meta)).await
     }
 
@@ -106,7 +127,7 @@ impl CheckpointReader {
 
     /// Returns the number and size of all pairs. Reads all of them, unless an earlier checkpoint was counted.
     pub async fn state_size(&self) -> io::Result<StateSize> {
-        if let Some(known) = self.checkpoint.size_counter().total() {
+        if let Some(known) = self.counted.total() {
             return Ok(known);
         }
         let (mut from, mut extent) = (Vec::new(), StateSize::default());
@@ -131,13 +152,13 @@ impl CheckpointReader {
                 None => break,
             }
         }
-        self.checkpoint.size_counter().set_total(extent);
+        self.counted.set_total(extent);
         Ok(extent)
     }
 
     /// Drops the known extent because it was wrong; the next call counts again.
     pub fn reset_state_size(&self) {
-        self.checkpoint.size_counter().reset();
+        self.counted.reset();
     }
 }
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::engine::{Engine, EngineKind};
 use crate::conditions::REJOIN;
 use holdfast_base::limits::Limits;
+use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::{Disk, Offload, Runtime, real};
 
 /// The reason why a state directory cannot be opened. The message contains the path.
@@ -131,6 +132,12 @@ impl StateDirs {
     /// Returns the number of free bytes on the state's disk, or the maximum if it is unknown.
     pub(crate) async fn free_space(&self) -> u64 {
         self.disk.free_space(&self.directory).await.unwrap_or(u64::MAX)
+    }
+
+    /// Returns whether somebody has deleted the files of the open state.
+    pub(crate) async fn is_deleted(&self) -> bool {
+        let opened = self.disk.open(&self.current_file(), FileOptions::READ).await;
+        opened.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
     }
 
     /// Returns the directory of a generation.

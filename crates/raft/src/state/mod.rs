@@ -296,6 +296,10 @@ impl State {
         self.shared.engine().kind()
     }
 
+    pub(crate) fn open_engine(&self) -> engine::Engine {
+        self.shared.engine()
+    }
+
     /// Returns the I/O error that has stopped this state, or `None` while it works. Only a restart helps.
     pub fn fault(&self) -> Option<String> {
         self.shared.fault()
