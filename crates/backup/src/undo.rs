@@ -1,6 +1,6 @@
 //! The snapshots that a node saves in its data directory before the cluster's state is replaced: by a restore, or by the
 //! copy of a failback. The files of restores expire, unless they are *kept* for a key that only they have. Kept files and
-//! those of failbacks stay until an operator deletes them.
+//! those of failbacks stay until an operator deletes them. The files that Raft saves before a leader's snapshot expire too.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use holdfast_base::runtime::disk::{DirEntry, FileOptions};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_core::Core;
 use holdfast_node::history::UNDO_TIME as LIFETIME;
+use holdfast_raft::state_machine::REPLACED_PREFIX;
 use holdfast_raft::undo::UndoReport;
 
 /// Time between two searches for expired files.
@@ -116,16 +117,21 @@ pub fn expire_undo_files(core: Core) -> BoxFuture<'static, ()> {
 
 async fn delete_expired_files(core: &Core, now: UnixTime) -> Result<()> {
     let is_expired = |(time, file): &(UnixTime, DirEntry)| !is_kept(&file.name) && now.since(*time) >= LIFETIME;
-    for (_, file) in list_undo_files(core).await?.into_iter().filter(is_expired) {
+    let files = [list_undo_files(core).await?, list_files(core, REPLACED_PREFIX).await?];
+    for (_, file) in files.into_iter().flatten().filter(is_expired) {
         let path = core.raft.data_dir().join(file.name);
         core.raft.disk().remove(&path).await?;
-        tracing::info!("deleted {}, the expired undo file of a restore", path.display());
+        tracing::info!("deleted {}, an expired copy of replaced data", path.display());
     }
     Ok(())
 }
 
 /// Returns the undo files with their times, including the kept ones. A file that an operator has renamed is not among them.
 pub(crate) async fn list_undo_files(core: &Core) -> Result<Vec<(UnixTime, DirEntry)>> {
+    list_files(core, "undo-").await
+}
+
+async fn list_files(core: &Core, prefix: &str) -> Result<Vec<(UnixTime, DirEntry)>> {
     let mut attempts = 1..LIST_ATTEMPTS;
     let entries = loop {
         match core.raft.disk().list(core.raft.data_dir()).await {
@@ -134,7 +140,7 @@ pub(crate) async fn list_undo_files(core: &Core) -> Result<Vec<(UnixTime, DirEnt
             listed => break listed?.into_iter().filter(|entry| !entry.is_dir),
         }
     };
-    Ok(entries.filter_map(|entry| Some((parse_file_name(&entry.name)?, entry))).collect())
+    Ok(entries.filter_map(|entry| Some((parse_time(entry.name.strip_prefix(prefix)?)?, entry))).collect())
 }
 
 pub(crate) fn file_name(time: UnixTime) -> String {
@@ -153,8 +159,9 @@ pub(crate) fn is_kept(name: &str) -> bool {
     name.ends_with(KEPT_SUFFIX)
 }
 
-fn parse_file_name(name: &str) -> Option<UnixTime> {
-    let stamp = name.strip_suffix(KEPT_SUFFIX).or(name.strip_suffix(SUFFIX))?.strip_prefix("undo-")?;
+/// Reads a file's name after its prefix.
+fn parse_time(name: &str) -> Option<UnixTime> {
+    let stamp = name.strip_suffix(KEPT_SUFFIX).or(name.strip_suffix(SUFFIX))?;
     let (date, clock) = stamp.split_once('-')?;
     let (seconds, millis) = clock.split_at_checked(6)?;
     UnixTime::parse_rfc3339(&format!("{date}T{seconds}.{millis}Z")).filter(|time| time.file_stamp() == stamp)
@@ -173,13 +180,14 @@ mod tests {
         let kept = "undo-20260301-101500250-kept.snap";
         let others =
             ["undo-1772360100000000000.snap", "undo-20260301-101500250.snap.kept", "undo-20260301-101500.snap"];
-        for name in others.into_iter().chain(["undo-20260301-101500250.snap", kept]) {
+        for name in others.into_iter().chain(["undo-20260301-101500250.snap", "replaced-20260301-101500250.snap", kept])
+        {
             disk.replace(&directory.join(name), "data".into()).await.unwrap();
         }
-        for (now, count) in [(UnixTime(saved.plus(LIFETIME).0 - 1), 5), (saved.plus(LIFETIME), 4)] {
+        for (now, count) in [(UnixTime(saved.plus(LIFETIME).0 - 1), 6), (saved.plus(LIFETIME), 4)] {
             delete_expired_files(&core, now).await.unwrap();
             let files = disk.list(directory).await.unwrap();
-            assert_eq!(files.iter().filter(|file| file.name.starts_with("undo-")).count(), count);
+            assert_eq!(files.iter().filter(|file| file.name.contains(".snap")).count(), count);
         }
         let listed = list_undo_files(&core).await.unwrap();
         assert_eq!(listed.iter().map(|(_, file)| file.name.as_str()).collect::<Vec<_>>(), [kept]);

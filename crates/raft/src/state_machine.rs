@@ -6,6 +6,7 @@
 //! applied index before any flush or checkpoint, and before another generation becomes current. A node whose state is
 //! ahead of its own log could never start again.
 
+mod replaced;
 mod restore;
 
 use std::io;
@@ -43,6 +44,9 @@ pub type LogSync = Arc<dyn Fn(u64) -> BoxFuture<'static, io::Result<()>> + Send 
 
 pub type StateSnapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, Checkpoint>;
 
+/// The start of the names of the files with data that a leader's snapshot has replaced. The time and `.snap` follow.
+pub const REPLACED_PREFIX: &str = "replaced-";
+
 /// Settings of the state machine.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -74,6 +78,8 @@ impl Options {
 
 /// The only writer of the replicated state.
 pub struct StateMachine {
+    runtime: Runtime,
+    data_dir: PathBuf,
     home: StateDirs,
     /// Whether received files are on the engine's disk, so that they can be moved instead of copied.
     one_disk: bool,
@@ -90,6 +96,8 @@ pub struct StateMachine {
     unflushed: u64,
     /// Replaced generations of the state that readers still use.
     retired: Vec<(Engine, u64)>,
+    /// The term of the last snapshot that this process has received.
+    installed_term: Option<u64>,
 }
 
 impl StateMachine {
@@ -124,6 +132,8 @@ impl StateMachine {
         let state = State::new(Arc::clone(&shared));
         let (store, retired) = (Arc::new(store), Vec::new());
         let machine = StateMachine {
+            runtime: runtime.clone(),
+            data_dir: data_dir.to_path_buf(),
             home,
             one_disk,
             options,
@@ -138,6 +148,7 @@ impl StateMachine {
             trace: runtime.trace.clone(),
             unflushed: 0,
             retired,
+            installed_term: None,
         };
         Ok((machine, state))
     }
@@ -480,6 +491,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn install_snapshot(&mut self, _meta: &SnapshotMeta, snapshot: Checkpoint) -> Result<(), io::Error> {
         self.shared.check_fault()?;
+        self.save_replaced_state(&snapshot).await;
         let mut again = false;
         while let Err(error) = self.install_checkpoint(&snapshot, again).await {
             // A full disk is not a fault: until the last step nothing refers to the new state.

@@ -106,6 +106,38 @@ async fn an_interrupted_transfer_resumes_and_installs() {
     }
 }
 
+#[tokio::test]
+async fn a_snapshot_of_the_leader_leaves_a_copy_of_the_replaced_data() {
+    use holdfast_base::archive::{ArchivePart, Reader};
+    use holdfast_base::records::{codec, plain, schema};
+    for kind in BOTH {
+        let (mut leader, mut follower) = (node_with_data(kind).await, Node::new(kind).await);
+        let created = holdfast_base::runtime::UnixTime(0);
+        let init = plain::Init { cluster_id: "c".into(), cluster_name: "n".into(), cluster_keys: Vec::new(), created };
+        for node in [&mut leader, &mut follower] {
+            node.put(&schema::key(schema::Kind::Init, b""), &codec::encode(&init)).await;
+        }
+        follower.put(b"\x80only", b"the last copy").await;
+        // The second snapshot of the same leader replaces only data of that leader.
+        for _ in 0..2 {
+            leader.put(b"\x80later", b"1").await;
+            let checkpoint = leader.snapshot().await;
+            let mut staging = begin_staging(&follower, &checkpoint).await;
+            assert!(send_chunks(&checkpoint, &mut staging, 100_000, usize::MAX).await);
+            follower.install(staging.finish().await.unwrap()).await.unwrap();
+        }
+        let mut files = follower.runtime.disk.list(follower.path()).await.unwrap();
+        files.retain(|file| file.name.starts_with("replaced"));
+        assert_eq!(files.len(), 1);
+        let (mut reader, saved) = (Reader::default(), follower.path().join(&files[0].name));
+        let parts = reader.push(&follower.runtime.disk.read(&saved).await.unwrap()).unwrap();
+        reader.finish().unwrap();
+        assert!(
+            parts.iter().any(|part| matches!(part, ArchivePart::State(state) if state.ends_with(b"the last copy")))
+        );
+    }
+}
+
 async fn begin_staging_on(disk: &TestDisk, from: &Checkpoint) -> IncomingSnapshot {
     IncomingSnapshot::begin(&disk.start_process(), Path::new("/data"), from.manifest().clone()).await.unwrap()
 }
