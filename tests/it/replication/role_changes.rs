@@ -264,6 +264,37 @@ async fn a_secondary_keeps_its_data_when_it_copies_a_restored_primary() {
     assert_saved_before_copy(&a, &b).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secondary_waits_for_an_operator_if_its_primary_has_lost_writes() {
+    let ((mut a, b, token), folder) = (sites().await, tempfile::tempdir().expect("a directory"));
+    let (data, image) = (a.data.path().to_path_buf(), folder.path().join("image"));
+    let replace = |from: &std::path::Path, to: &std::path::Path| {
+        let _ = std::fs::remove_dir_all(to);
+        assert!(std::process::Command::new("cp").arg("-a").args([from, to]).status().expect("cp").success());
+    };
+    a.node = a.node.restart_with(|_| replace(&data, &image)).await;
+    for _ in 0..20 {
+        a.write("only-copy").await;
+    }
+    b.until_in_step_with(&a).await;
+    let content = b.status().await["merkle_root"].take();
+    a.node = a.node.restart_with(|_| replace(&image, &data)).await;
+    let is_waiting = async |status: &Value| status["last_error"].to_string().contains("the primary has lost writes");
+    b.until(is_waiting).await;
+
+    // The primary uses the same term and indexes again.
+    for _ in 0..40 {
+        a.write("other").await;
+    }
+    let b = Site { node: b.node.restart_with(|_| {}).await, ..b };
+    b.until(is_waiting).await;
+    let status = b.status().await;
+    assert_eq!((&status["merkle_root"], &status["promotable"]), (&content, &json!(true)), "{status}");
+    b.operate("update-primary", json!({ "token": a.token_for("again").await }), &token).await.expect("a choice");
+    b.until_in_step_with(&a).await;
+    assert_saved_before_copy(&a, &b).await;
+}
+
 /// Checks that the last file that the secondary `b` has saved has the secret `only-copy` of the primary `a`.
 async fn assert_saved_before_copy(a: &Site, b: &Site) {
     let files = std::fs::read_dir(b.data.path()).expect("a folder").map(|entry| entry.expect("a file").path());
