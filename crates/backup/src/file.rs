@@ -10,7 +10,7 @@ use crate::backup_path::BackupPath;
 use crate::receive::receive_archive;
 use crate::save::{open_checkpoint, stream_archive};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::archive::Reader;
+use holdfast_base::archive::{Ancestors, Reader};
 use holdfast_base::limits::DISK_RESERVE;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::disk::FileOptions;
@@ -53,6 +53,7 @@ pub(super) async fn write_snapshot(
     unsealed: &UnsealedKeys,
     path: &Path,
     keep_free: u64,
+    ancestors: Option<Ancestors>,
 ) -> Result<SnapshotFile> {
     write_contents(core, Some(unsealed), open_checkpoint(core), path, keep_free).await
 }
@@ -70,7 +71,7 @@ pub(super) async fn write_contents(
     let contents = contents.await?;
     let seal = SealDigest::of_record(&contents.get(schema::key(Kind::SealConfig, b"")).await?.unwrap_or_default());
     let (index, content) = (contents.meta().index(), contents.site().await?.content);
-    let mut parts = stream_archive(core, unsealed, contents);
+    let mut parts = stream_archive(core, unsealed, contents, ancestors);
     let (mut reader, mut size, mut look_at) = (Reader::default(), 0, 0);
     while let Some(part) = parts.recv().await {
         if size >= look_at {

@@ -1,5 +1,5 @@
-//! The record of the snapshots that this cluster has uploaded or adopted. The server may lack the right to read
-//! objects, so only this record tells them from those of another cluster (protocol.md, "Rules of recovery").
+//! The record of the snapshots that this cluster has stored or adopted. The server may lack the right to read objects, and
+//! a clone of its disk has its id. So only this record tells them from foreign ones (protocol.md, "Rules of recovery").
 //!
 //! Its kind stays when the cluster restores its own snapshot, and is not sent to a second site. Its key has the
 //! cluster's id, so a cluster that starts from the snapshot of another one owns nothing.
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::records::Schedule;
 use holdfast_backend::logical::Result;
+use holdfast_base::archive::Ancestors;
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
@@ -27,6 +28,9 @@ const SNAPSHOTS_MAX: usize = 50_000;
 /// still arrive.
 const UNLISTED_MAX: usize = 16;
 
+/// Number of earlier snapshots that a snapshot names, at twenty bytes each.
+const NAMED_MAX: usize = 200;
+
 /// This cluster's snapshots in one folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ledger {
@@ -38,6 +42,21 @@ pub(super) struct Ledger {
     pub(super) latest_etag: Option<String>,
     #[serde(skip)]
     uploads: UploadSizes,
+    #[serde(skip)]
+    pub(super) inherited: Inherited,
+}
+
+/// The time of the last snapshot of an earlier release, which recorded no local files. Those up to this time belong to
+/// the cluster whose id they contain.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Inherited(pub(super) UnixTime);
+
+impl Record for Inherited {
+    const NAME: &'static str = "time of the last unrecorded snapshot";
+}
+
+fn inherited_key(ledger: &[u8]) -> Bytes {
+    [ledger, b"/inherited"].concat().into()
 }
 
 /// The sizes of the uploads that the store has not yet listed whole, by their times. Release 0.3.0 reads the ledger, so
@@ -70,7 +89,8 @@ impl Ledger {
 
     pub(super) async fn load(txn: &mut BarrierTxn, key: &[u8]) -> Result<Ledger> {
         let uploads = load_or_default(txn, &uploads_key(key)).await?;
-        Ok(Ledger { uploads, ..load_or_default(txn, key).await? })
+        let inherited = load_or_default(txn, &inherited_key(key)).await?;
+        Ok(Ledger { uploads, inherited, ..load_or_default(txn, key).await? })
     }
 
     /// Stores the ledger with an upload that begins. `listed` has the sizes in the store, by time.
@@ -78,14 +98,26 @@ impl Ledger {
         &mut self,
         txn: &mut BarrierTxn,
         key: &Bytes,
-        (taken_at, size): (UnixTime, u64),
+        upload: Option<(UnixTime, u64)>,
         listed: &BTreeMap<i64, u64>,
     ) {
         let is_recorded = |time: &i64| self.snapshots.values().any(|times| times.contains(time));
         self.uploads.0.retain(|time, size| listed.get(time) != Some(&*size) && is_recorded(time));
-        self.uploads.0.insert(taken_at.0, size);
+        self.uploads.0.extend(upload.map(|(taken_at, size)| (taken_at.0, size)));
         txn.put_record(uploads_key(key), &self.uploads);
+        if self.inherited != Inherited::default() {
+            txn.put_record(inherited_key(key), &self.inherited);
+        }
         txn.put_record(key.clone(), &*self);
+    }
+
+    /// Returns the snapshots that the next one descends from. `unrecorded` are further ones.
+    pub(super) fn to_ancestors(&self, unrecorded: impl Iterator<Item = UnixTime>) -> Ancestors {
+        let all: BTreeSet<i64> =
+            self.snapshots.values().flatten().copied().chain(unrecorded.map(|time| time.0)).collect();
+        let mut newest_first = all.into_iter().rev();
+        let times = newest_first.by_ref().take(NAMED_MAX).collect();
+        Ancestors { times, until: newest_first.next().unwrap_or(0).max(self.inherited.0.0) }
     }
 
     /// Returns whether the store has only a part of an upload.
@@ -102,6 +134,12 @@ impl Ledger {
         let times = self.snapshots.entry(file_prefix.to_string()).or_default();
         if times.insert(taken_at.0) && is_full {
             times.pop_first();
+        }
+    }
+
+    pub(super) fn remove(&mut self, file_prefix: &str, taken_at: UnixTime) {
+        if let Some(times) = self.snapshots.get_mut(file_prefix) {
+            times.remove(&taken_at.0);
         }
     }
 
@@ -129,6 +167,7 @@ mod tests {
         let mut ledger = Ledger { latest_sizes: vec![7], latest_etag: Some("e".into()), ..Ledger::default() };
         ledger.insert("a", UnixTime(3));
         assert_eq!(hex::encode(codec::encode(&ledger)), "0101016101060107010165");
+        codec::assert_stored_as(&Inherited(UnixTime(3)), "0106");
     }
 
     #[test]
@@ -136,6 +175,8 @@ mod tests {
         let mut ledger = Ledger::default();
         (0..=50_000).for_each(|time| ledger.insert("a", UnixTime(time)));
         assert_eq!([0, 1].map(|time| ledger.contains("a", UnixTime(time))), [false, true]);
+        let ancestors = ledger.to_ancestors(std::iter::empty());
+        assert_eq!((ancestors.times.len(), ancestors.until), (200, 49_800));
         ledger.remove_unlisted("a", &BTreeMap::from([(5, 1)]));
         assert!(ledger.snapshots["a"].iter().copied().eq([5].into_iter().chain(49_985..=50_000)));
     }

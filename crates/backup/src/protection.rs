@@ -4,6 +4,7 @@
 //! 2. A backup with writes that a recovery has lost stays until an operator adopts it.
 //! 3. Of two schedules with the same folder and prefix, each counts only its own snapshots.
 
+use crate::ledger::Inherited;
 use crate::records::{Schedule, load_schedules};
 use holdfast_backend::logical::Result;
 use holdfast_base::runtime::failpoint::plant;
@@ -23,6 +24,8 @@ pub(crate) struct Protection {
     adopted: UnixTime,
     own_tag: Option<i64>,
     other_tags: Vec<i64>,
+    /// The value for the ledger, by the statuses of the schedules.
+    pub(super) inherited: Inherited,
 }
 
 pub(crate) fn new_tag(entropy: &Entropy) -> i64 {
@@ -37,8 +40,10 @@ impl Schedule {
         plant!("deletes-foreign-snapshots", let (until, adopted) = (None, now));
         let others = load_schedules(core, unsealed).await?;
         let twins = others.iter().filter(|(_, other, _)| other.destination() == self.destination());
+        let inherited = twins.clone().filter_map(|(.., status)| status.as_ref()?.inherited_time()).max();
+        let inherited = Inherited(inherited.unwrap_or_default());
         let other_tags = twins.filter_map(|(_, other, _)| other.tag).filter(|tag| Some(*tag) != self.tag).collect();
-        Ok(Protection { until, history, adopted, own_tag: self.tag, other_tags })
+        Ok(Protection { until, history, adopted, own_tag: self.tag, other_tags, inherited })
     }
 
     /// Returns the time in the name of a snapshot that begins at `start`.

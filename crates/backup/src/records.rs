@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::file::SealDigest;
+use crate::retention::parse_name_time;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec::Record;
 use holdfast_base::records::namespace::NamespaceId;
@@ -278,6 +279,8 @@ pub(crate) struct SnapshotFacts {
     pub(crate) seal: Option<SealDigest>,
     /// Id of the last entry of its history.
     pub(crate) history: Option<String>,
+    /// Whether the ledger has taken over the local files of earlier releases, which did not record them.
+    pub(crate) has_ledger: bool,
 }
 
 /// The results of a schedule's self-checks.
@@ -369,6 +372,11 @@ impl Status {
     /// Returns whether the last snapshot succeeded, but is from before a restore, a recovery or a promotion.
     pub(crate) fn is_from_earlier_history(&self, present: &str) -> bool {
         self.error.is_empty() && self.snapshot.history.as_ref().is_some_and(|own| own != present)
+    }
+
+    /// Returns the time in the name of the last snapshot, if an earlier release has stored it.
+    pub(crate) fn inherited_time(&self) -> Option<UnixTime> {
+        parse_name_time(&self.url).filter(|_| !self.snapshot.has_ledger)
     }
 
     pub(crate) fn is_next_due(&self, interval: Duration, now: UnixTime) -> bool {

@@ -1,6 +1,7 @@
 //! Stores the snapshots of a schedule, and deletes surplus ones. A cluster deletes or replaces only its *own* snapshots:
-//! those in its [`Ledger`], and local files with its id inside whose writes it had. It keeps and reports all others, the *foreign* ones.
+//! those in its [`Ledger`]. It keeps and reports all others, the *foreign* ones.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use crate::log_archive::folder::BackupFolder;
 use crate::protection::Protection;
 use crate::records::{Schedule, Status, UnrecordedUpload};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::archive::{ArchivePart, Reader};
+use holdfast_base::archive::{Ancestors, ArchivePart, Reader};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::disk::FileOptions;
@@ -121,7 +122,7 @@ impl<'a> Destination<'a> {
     /// Makes the present foreign snapshots this cluster's own. Returns their names.
     pub(crate) async fn adopt(&self, txn: &mut BarrierTxn, dry_run: bool) -> Result<Vec<String>> {
         let (inventory, key) = (self.list().await?, Ledger::key(self.unsealed, self.schedule));
-        let mut ledger = Ledger::load(txn, &key).await?;
+        let mut ledger = self.load_ledger(txn).await?;
         let (_, foreign) = self.split_by_owner(&inventory, &ledger).await;
         if !dry_run && !foreign.is_empty() {
             for snapshot in &inventory.snapshots {
@@ -139,24 +140,74 @@ impl<'a> Destination<'a> {
     /// Stores a snapshot, and deletes surplus old ones. `before` is the schedule's last result.
     pub(super) async fn put(&self, new: &NewSnapshot<'_>, term: u64, before: Option<&Status>) -> Result<StoreReport> {
         match &self.store {
-            None => self.put_locally(new, before).await,
+            None => self.put_locally(new, term, before).await,
             Some(store) => self.upload(store, new, term, before).await,
         }
     }
 
-    async fn put_locally(&self, new: &NewSnapshot<'_>, before: Option<&Status>) -> Result<StoreReport> {
+    async fn put_locally(&self, new: &NewSnapshot<'_>, term: u64, before: Option<&Status>) -> Result<StoreReport> {
         let (schedule, size) = (self.schedule, new.size);
         let max = if schedule.local_max_space == 0 { u64::MAX } else { schedule.local_max_space };
         if size > max {
             return Err(Error::invalid(format!("the snapshot has {size} bytes, but local_max_space is {max}")));
         }
-        let mut txn = self.core.state.begin_in(self.unsealed, NamespaceId::ROOT);
-        let ledger = Ledger::load(&mut txn, &Ledger::key(self.unsealed, schedule)).await?;
-        let (own, foreign) = self.split_by_owner(&self.list().await?, &ledger).await;
+        let inventory = self.list().await?;
+        let recorded = match self.record_upload(new, term, &inventory, before).await {
+            Err(Error::Standby) => return Err(Error::Standby),
+            recorded => recorded,
+        };
         let path = self.directory().join(&schedule.file_name(new.taken_at));
         path.replace_with(new.path).await?;
+        let ledger = match recorded {
+            Ok(ledger) => ledger,
+            Err(error) => return Ok(self.report_unrecorded(path.url(), new, before, &error)),
+        };
+        let (own, foreign) = self.split_by_owner(&inventory, &ledger).await;
         let warnings = Vec::from_iter(self.delete_surplus(&own, max - size, new.taken_at, before).await);
+        if let Err(error) = self.forget_deleted_files(&own, term).await {
+            tracing::debug!(%error, "could not remove deleted snapshots from their record, where they do no harm");
+        }
         Ok(StoreReport { url: path.url(), warnings, foreign: Some(foreign), ..StoreReport::default() })
+    }
+
+    /// Removes from the ledger those of these files that are gone. Other missing files may be on another node's disk.
+    async fn forget_deleted_files(&self, own: &[StoredSnapshot], term: u64) -> Result<()> {
+        let listed: BTreeSet<UnixTime> = self.list().await?.snapshots.iter().map(|file| file.taken_at).collect();
+        let mut txn = self.core.state.begin_job(self.unsealed, NamespaceId::ROOT, term);
+        let mut ledger = self.load_ledger(&mut txn).await?;
+        let mut deleted = own.iter().map(|file| file.taken_at).filter(|time| !listed.contains(time)).peekable();
+        if deleted.peek().is_none() {
+            return Ok(());
+        }
+        deleted.for_each(|time| ledger.remove(&self.schedule.file_prefix, time));
+        txn.put_record(Ledger::key(self.unsealed, self.schedule), &ledger);
+        self.core.state.commit(txn).await
+    }
+
+    async fn load_ledger(&self, txn: &mut BarrierTxn) -> Result<Ledger> {
+        let mut ledger = Ledger::load(txn, &Ledger::key(self.unsealed, self.schedule)).await?;
+        ledger.inherited = ledger.inherited.max(self.protection.inherited);
+        Ok(ledger)
+    }
+
+    /// Returns the snapshots that the next one descends from. `before` is the schedule's last result.
+    pub(super) async fn ancestors(&self, before: Option<&Status>) -> Result<Ancestors> {
+        let ledger = self.load_ledger(&mut self.core.state.begin_in(self.unsealed, NamespaceId::ROOT)).await?;
+        Ok(ledger.to_ancestors(self.unrecorded(before).map(|upload| upload.taken_at)))
+    }
+
+    fn report_unrecorded(
+        &self,
+        url: String,
+        new: &NewSnapshot<'_>,
+        before: Option<&Status>,
+        error: &Error,
+    ) -> StoreReport {
+        let warnings = vec![format!("the snapshot could not be recorded, so it replaces no other: {error}")];
+        let cluster_id = self.unsealed.secrets.cluster.cluster_id.clone();
+        let upload = UnrecordedUpload { cluster_id, taken_at: new.taken_at };
+        let unrecorded = self.unrecorded(before).chain([upload]).take(UNRECORDED_MAX).collect();
+        StoreReport { url, warnings, foreign: None, is_latest_stale: self.schedule.latest, unrecorded }
     }
 
     async fn upload(
@@ -189,14 +240,7 @@ impl<'a> Destination<'a> {
         let (url, mut warnings) = (store.url(&name), Vec::new());
         let (inventory, ledger) = match recorded {
             Ok(recorded) => recorded,
-            Err(error) => {
-                warnings.push(format!("the snapshot could not be recorded, so it replaces no other: {error}"));
-                let cluster_id = self.unsealed.secrets.cluster.cluster_id.clone();
-                let upload = UnrecordedUpload { cluster_id, taken_at: new.taken_at };
-                let unrecorded = self.unrecorded(before).chain([upload]).take(UNRECORDED_MAX).collect();
-                let is_latest_stale = self.schedule.latest;
-                return Ok(StoreReport { url, warnings, foreign: None, is_latest_stale, unrecorded });
-            }
+            Err(error) => return Ok(self.report_unrecorded(url, new, before, &error)),
         };
         let mut is_latest_stale = inventory.has_foreign_latest(&ledger);
         // An object store either replaces an object completely or keeps the old object.
@@ -241,7 +285,7 @@ impl<'a> Destination<'a> {
             .snapshots
             .retain(|snapshot| snapshot.name.as_str() > name && !self.protection.belongs_to_twin(snapshot.taken_at));
         let mut txn = self.core.state.begin_in(self.unsealed, NamespaceId::ROOT);
-        let ledger = Ledger::load(&mut txn, &Ledger::key(self.unsealed, self.schedule)).await?;
+        let ledger = self.load_ledger(&mut txn).await?;
         Ok(!self.split_by_owner(&inventory, &ledger).await.0.is_empty())
     }
 
@@ -250,7 +294,7 @@ impl<'a> Destination<'a> {
         let mut inventory = self.list().await?;
         inventory.snapshots.retain(|snapshot| snapshot.taken_at <= time);
         let mut txn = self.core.state.begin_in(self.unsealed, NamespaceId::ROOT);
-        let ledger = Ledger::load(&mut txn, &Ledger::key(self.unsealed, self.schedule)).await?;
+        let ledger = self.load_ledger(&mut txn).await?;
         let newest = self.split_by_owner(&inventory, &ledger).await.0.into_iter().next();
         Ok(newest.map(|snapshot| (snapshot.taken_at, snapshot.name)))
     }
@@ -298,15 +342,20 @@ impl<'a> Destination<'a> {
         let mut attempt = 1;
         loop {
             let mut txn = self.core.state.begin_job(self.unsealed, NamespaceId::ROOT, term);
-            let mut ledger = Ledger::load(&mut txn, &key).await?;
+            let mut ledger = self.load_ledger(&mut txn).await?;
             self.unrecorded(before).for_each(|upload| ledger.insert(prefix, upload.taken_at));
-            ledger.remove_unlisted(prefix, &listed);
+            // A directory may be on each node's own disk.
+            if self.store.is_some() {
+                ledger.remove_unlisted(prefix, &listed);
+            }
             ledger.insert(prefix, new.taken_at);
             if self.schedule.latest && (inherits_latest || !inventory.has_foreign_latest(&ledger)) {
                 ledger.latest_sizes = inventory.latest_size.into_iter().chain([new.size]).collect();
                 ledger.latest_etag = None;
             }
-            ledger.store_with_upload(&mut txn, &key, (new.taken_at, new.size), &listed);
+            // A local file gets its name only when it is complete.
+            let upload = self.store.is_some().then_some((new.taken_at, new.size));
+            ledger.store_with_upload(&mut txn, &key, upload, &listed);
             match self.core.state.commit(txn).await {
                 Err(Error::Conflict) if attempt < RECORD_ATTEMPTS => attempt += 1,
                 result => return result.map(|()| ledger),
@@ -319,7 +368,7 @@ impl<'a> Destination<'a> {
         let latest = self.find_latest(store).await?.filter(|latest| latest.size == size);
         let key = Ledger::key(self.unsealed, self.schedule);
         let mut txn = self.core.state.begin_job(self.unsealed, NamespaceId::ROOT, term);
-        let mut ledger = Ledger::load(&mut txn, &key).await?;
+        let mut ledger = self.load_ledger(&mut txn).await?;
         ledger.latest_etag = latest.and_then(|latest| latest.etag);
         txn.put_record(key, &ledger);
         self.core.state.commit(txn).await
@@ -356,7 +405,7 @@ impl<'a> Destination<'a> {
         }
         for snapshot in &inventory.snapshots {
             let mut is_own = ledger.contains(&self.schedule.file_prefix, snapshot.taken_at);
-            if !is_own && self.store.is_none() {
+            if !is_own && self.store.is_none() && snapshot.taken_at <= ledger.inherited.0 {
                 let path = self.directory().join(&snapshot.name);
                 is_own = read_cluster_and_index(&path).await.is_some_and(|(id, index)| {
                     id == self.unsealed.secrets.cluster.cluster_id

@@ -8,8 +8,8 @@ use tokio::sync::mpsc;
 
 use holdfast_backend::logical::{Error, RawBody, Response, Result};
 use holdfast_base::archive::SUMS_CONTEXT;
-use holdfast_base::archive::{FORMAT, HoldfastMeta, Meta, Writer};
 use holdfast_base::records::key_text::put_record;
+use holdfast_base::archive::{Ancestors, FORMAT, HoldfastMeta, Meta, Writer};
 use holdfast_base::records::schema;
 use holdfast_base::runtime::Pool;
 use holdfast_base::telemetry::Metric;
@@ -24,7 +24,7 @@ pub(crate) const PARTS: usize = 4;
 
 /// Returns a snapshot of the state. It contains all writes that were acknowledged before.
 pub(crate) async fn save_archive(core: &Core, unsealed: &UnsealedKeys) -> Result<Response> {
-    let rest = stream_archive(core, Some(unsealed), open_checkpoint(core).await?);
+    let rest = stream_archive(core, Some(unsealed), open_checkpoint(core).await?, None);
     let raw = RawBody { content_type: "application/gzip", body: Bytes::new(), status: 200 };
     Ok(Response { raw: Some(raw), rest: Some(rest), ..Response::default() })
 }
@@ -39,11 +39,12 @@ pub(super) fn stream_archive(
     core: &Core,
     unsealed: Option<&UnsealedKeys>,
     contents: CheckpointReader,
+    ancestors: Option<Ancestors>,
 ) -> mpsc::Receiver<Bytes> {
     let (parts, rest) = mpsc::channel(PARTS);
     let (core, unsealed) = (core.clone(), unsealed.cloned());
     tokio::spawn(async move {
-        match send_archive(&core, unsealed.as_ref(), contents, &parts).await {
+        match send_archive(&core, unsealed.as_ref(), contents, ancestors, &parts).await {
             Err(error) if !parts.is_closed() => {
                 tracing::error!(%error, "reading a snapshot failed: the client's file is incomplete");
             }
@@ -58,11 +59,13 @@ async fn send_archive(
     core: &Core,
     unsealed: Option<&UnsealedKeys>,
     contents: CheckpointReader,
+    ancestors: Option<Ancestors>,
     parts: &mpsc::Sender<Bytes>,
 ) -> io::Result<()> {
     let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
     let extent = contents.state_size().await?;
-    let mut writer = Writer::begin(&archive_meta(core, unsealed, &contents, extent), core.access.time.for_access());
+    let mut writer =
+        Writer::begin(&archive_meta(core, unsealed, &contents, extent, ancestors), core.access.time.for_access());
     let mut length = 0;
     let mut read = contents.write_page(Vec::new(), Vec::new(), put_record).await?;
     let mut spare = Vec::new();
@@ -116,7 +119,13 @@ pub(crate) fn kind_names() -> std::collections::BTreeMap<u8, String> {
     kinds.chain([(schema::Kind::History as u8, history::NAME)]).map(|(kind, name)| (kind, name.to_string())).collect()
 }
 
-fn archive_meta(core: &Core, unsealed: Option<&UnsealedKeys>, contents: &CheckpointReader, extent: StateSize) -> Meta {
+fn archive_meta(
+    core: &Core,
+    unsealed: Option<&UnsealedKeys>,
+    contents: &CheckpointReader,
+    extent: StateSize,
+    ancestors: Option<Ancestors>,
+) -> Meta {
     let meta = contents.meta();
     let (index, term) = meta.applied.as_ref().map_or((0, 0), |id| (id.index, id.leader_id.term));
     let voters: Vec<_> = meta.membership.membership().voter_ids().collect();
@@ -143,6 +152,7 @@ fn archive_meta(core: &Core, unsealed: Option<&UnsealedKeys>, contents: &Checkpo
             cluster_id: cluster_id.or_else(|| Some(core.raft.identity().cluster()?.id)).unwrap_or_default(),
             keys: extent.keys,
             kinds: kind_names(),
+            ancestors,
         }),
         ..Meta::default()
     }

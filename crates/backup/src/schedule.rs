@@ -42,6 +42,8 @@ const DEADLINE_MAX: Duration = Duration::from_secs(3600);
 /// Folder in the data directory for snapshots that are being uploaded.
 pub(super) const OUTGOING: &str = "outgoing";
 
+const UNFINISHED: &str = ".unfinished";
+
 /// Takes and checks snapshots when they are due. It never returns.
 pub(crate) async fn run_schedules(core: &Core, term: u64) {
     let (throttle, unnoted, running) = Default::default();
@@ -314,26 +316,43 @@ async fn store_snapshot(
         LOCAL => PathBuf::from(&schedule.path_prefix),
         _ => core.raft.data_dir().join(OUTGOING),
     };
-    // The name is always the same for a schedule, so a file that an earlier process left behind is overwritten. Another
-    // cluster that shares the directory uses another name.
-    let writer = blake3::hash(format!("{}/{name}", unsealed.secrets.cluster.cluster_id).as_bytes());
-    let unfinished = directory.join(format!("{}.unfinished", writer.to_hex()));
+    // A clone may write the same schedule into the same directory, so the name has the time.
+    let writer = blake3::hash(format!("{}/{name}", unsealed.secrets.cluster.cluster_id).as_bytes()).to_hex();
+    remove_unfinished_files(&BackupPath::new(core, &directory), &writer).await;
+    let unfinished = directory.join(format!("{writer}-{}{UNFINISHED}", start.0));
     let taken = async {
         let history = Some(core.node.history().await?.last().id);
-        let file = write_snapshot(core, unsealed, &unfinished, 0).await?;
+        let destination = Destination::open(core, unsealed, schedule).await?;
+        let file = write_snapshot(core, unsealed, &unfinished, 0, Some(destination.ancestors(before).await?)).await?;
         if schedule.verify {
             verify_snapshot(core, unsealed, &unfinished).await?;
         }
         let new = NewSnapshot { path: &unfinished, size: file.size, taken_at: schedule.name_time(start) };
+        // A restore or an adoption may have changed the protection meanwhile.
         let report = Destination::open(core, unsealed, schedule).await?.put(&new, term, before).await?;
-        let node = core.raft.identity().label();
-        let has_latest = schedule.latest && schedule.storage_kind() != LOCAL && !report.is_latest_stale;
-        Ok((report, SnapshotFacts { node, has_latest, content: Some(file.content), seal: Some(file.seal), history }))
+        let facts = SnapshotFacts {
+            node: core.raft.identity().label(),
+            has_latest: schedule.latest && schedule.storage_kind() != LOCAL && !report.is_latest_stale,
+            content: Some(file.content),
+            seal: Some(file.seal),
+            history,
+            has_ledger: report.unrecorded.is_empty() || before.and_then(Status::inherited_time).is_none(),
+        };
+        Ok((report, facts))
     };
     let taken = taken.await;
     // After a success the file was renamed or uploaded; after a failure it is useless.
     let _ = BackupPath::new(core, unfinished).remove().await;
     taken
+}
+
+/// Removes the files that earlier processes have left behind. After a failure, the next snapshot tries again.
+async fn remove_unfinished_files(directory: &BackupPath, writer: &str) {
+    for file in directory.list().await.unwrap_or_default() {
+        if file.name.starts_with(writer) && file.name.ends_with(UNFINISHED) {
+            let _ = directory.join(&file.name).remove().await;
+        }
+    }
 }
 
 /// Checks that this node can create files in the directory of a local schedule. Creates the directory if it is missing.
@@ -369,9 +388,11 @@ mod tests {
     async fn an_incomplete_snapshot_does_not_replace_a_good_one() {
         let (core, unsealed) = initialized_core().await;
         let schedule = Schedule::sample();
-        let take = |start| store_snapshot(&core, &unsealed, 1, ("hourly", &schedule), UnixTime(start), None);
+        let (term, ..) = core.raft.term_and_indexes();
+        let take = |start| store_snapshot(&core, &unsealed, term, ("hourly", &schedule), UnixTime(start), None);
         let files = async || -> Vec<String> {
-            core.raft.disk().list(Path::new("/backup")).await.unwrap().into_iter().map(|entry| entry.name).collect()
+            let names = core.raft.disk().list(Path::new("/backup")).await.unwrap().into_iter().map(|entry| entry.name);
+            names.filter(|name| !name.starts_with('.')).collect()
         };
         take(1).await.unwrap();
         // With a wrong size of the state, the archive ends before its checksums.
@@ -382,6 +403,27 @@ mod tests {
         // The next snapshot counts the state again.
         take(3).await.unwrap();
         assert_eq!(files().await, ["vault-snapshot-0000000000000000003.snap"]);
+        core.raft.stop().await;
+    }
+
+    #[tokio::test]
+    async fn the_files_of_an_earlier_release_expire_up_to_its_last_snapshot() {
+        let (core, unsealed) = initialized_core().await;
+        let (schedule, (term, ..)) = (Schedule::sample(), core.raft.term_and_indexes());
+        let path = |time: u8| PathBuf::from(format!("/backup/vault-snapshot-{time:019}.snap"));
+        for time in 1..=3 {
+            write_snapshot(&core, &unsealed, &path(time), 0, None).await.unwrap();
+        }
+        let mut txn = core.state.begin_in(&unsealed, NamespaceId::ROOT);
+        records::put_schedule(&mut txn, "hourly", &schedule).await.unwrap();
+        core.state.commit(txn).await.unwrap();
+        let before = Status { url: format!("file://{}", path(2).display()), ..Status::default() };
+        store_status(&core, &unsealed, term, ("hourly", &schedule), &before).await.unwrap();
+        let stored = store_snapshot(&core, &unsealed, term, ("hourly", &schedule), UnixTime(4), Some(&before)).await;
+        assert_eq!(stored.unwrap().0.foreign, Some(vec!["vault-snapshot-0000000000000000003.snap".to_string()]));
+        for (time, stays) in [(1, false), (2, false), (3, true), (4, true)] {
+            assert_eq!(core.raft.disk().read_if_exists(&path(time)).await.unwrap().is_some(), stays, "{time}");
+        }
         core.raft.stop().await;
     }
 }

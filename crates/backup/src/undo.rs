@@ -84,7 +84,7 @@ pub(crate) async fn write_unfinished(core: &Core, restore_bytes: u64) -> Result<
 }
 
 async fn write_whole(core: &Core, unfinished: &Path, keep_free: u64) -> Result<()> {
-    let written = write_snapshot(core, &core.node.require_unsealed().await?, unfinished, keep_free).await;
+    let written = write_snapshot(core, &core.node.require_unsealed().await?, unfinished, keep_free, None).await;
     if written.is_err() {
         // The next attempt overwrites the file if this fails.
         let _ = core.raft.disk().remove(unfinished).await;

@@ -180,8 +180,14 @@ impl NewSnapshot {
             Ok(())
         })?;
         let kinds = schema::NAMES.iter().map(|(kind, name)| (*kind as u8, name.to_string())).collect();
-        let own =
-            HoldfastMeta { format: FORMAT, cluster_version: KNOWN, cluster_id: self.cluster_id.clone(), keys, kinds };
+        let own = HoldfastMeta {
+            format: FORMAT,
+            cluster_version: KNOWN,
+            cluster_id: self.cluster_id.clone(),
+            keys,
+            kinds,
+            ancestors: None,
+        };
         let configuration = serde_json::json!({ "Servers": [] });
         Ok(Meta {
             id: "holdfast-migrated".into(),

@@ -57,8 +57,8 @@ fn a_hung_folder_stops_no_other_schedule_and_reports_its_deadline() {
     let cluster = Cluster::start_ready(1);
     let [hung, sound] = ["hung", "sound"].map(|name| cluster.folder.path().join(name));
     std::fs::create_dir(&hung).unwrap();
-    // Retention opens this pipe to find its owner, and blocks as on a lost NFS server.
-    let pipe = hung.join("vault-snapshot-0000000000000000001.snap");
+    // Retention opens a file of this age to find its owner, and blocks as on a lost NFS server.
+    let pipe = hung.join("vault-snapshot-0000000000000000000.snap");
     assert!(std::process::Command::new("mkfifo").arg(pipe).status().unwrap().success());
     for (suffix, directory) in [("", &hung), ("-other", &sound)] {
         let body = json!({ "interval": "2s", "retain": 9, "storage_type": "local", "path_prefix": directory, "local_max_space": 0 });

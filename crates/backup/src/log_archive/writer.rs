@@ -282,7 +282,7 @@ impl ArchiveWriter {
         let node = blake3::hash(core.raft.identity().label().as_bytes());
         let unfinished = directory.join(format!("archive-{}.unfinished", node.to_hex()));
         let stored = async {
-            let SnapshotFile { size, index, .. } = write_snapshot(core, &unsealed, &unfinished, 0).await?;
+            let SnapshotFile { size, index, .. } = write_snapshot(core, &unsealed, &unfinished, 0, None).await?;
             let point = self.commit_point(core).await?;
             if self.schedule.verify {
                 verify_snapshot(core, &unsealed, &unfinished).await?;

@@ -74,6 +74,19 @@ pub struct HoldfastMeta {
     pub keys: u64,
     /// Names of the kinds of keys, by the number at the start of each key.
     pub kinds: BTreeMap<u8, String>,
+    /// Only in the snapshot of a schedule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ancestors: Option<Ancestors>,
+}
+
+/// The earlier snapshots in a folder that the same history has stored, by the times in their names. They order the
+/// snapshots without a clock, and reveal those of a clone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Ancestors {
+    pub times: Vec<i64>,
+    /// Snapshots up to this time are not listed.
+    pub until: i64,
 }
 
 impl Default for Meta {
