@@ -91,8 +91,8 @@ pub(super) fn decode_origin(
     })
 }
 
-/// Reads the origin from the start of a snapshot, without checking the rest or its cluster version.
-pub(super) async fn read_origin(mut archive: impl Stream<Item = Result<Bytes>> + Unpin) -> Result<BackupOrigin> {
+/// Reads `meta.json` and the origin from the start of a snapshot, without checking the rest or its cluster version.
+pub(super) async fn read_head(mut archive: impl Stream<Item = Result<Bytes>> + Unpin) -> Result<(Meta, BackupOrigin)> {
     let (mut reader, mut begun) = (Reader::default(), None::<(StateValidator, Meta)>);
     while let Some(downloaded) = archive.next().await {
         for piece in downloaded?.chunks(HEAD_PIECE_BYTES) {
@@ -108,7 +108,7 @@ pub(super) async fn read_origin(mut archive: impl Stream<Item = Result<Bytes>> +
             if let Some((validator, meta)) =
                 begun.take_if(|(validator, _)| validator.last[..] >= [schema::Kind::History as u8][..])
             {
-                return decode_origin(&meta, reader.data_time(), validator.origin_records);
+                return decode_origin(&meta, reader.data_time(), validator.origin_records).map(|origin| (meta, origin));
             }
         }
     }

@@ -1,9 +1,14 @@
-//! The argument of `server -restore`, with the names that the scripts of users choose.
+//! The argument of `server -restore`: the names that the scripts of users choose, and the choice among a schedule's files.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
 
 use super::copies::{move_data_aside, remove_targets, restore_at_start, save_snapshot};
+use super::log_archive::{open_restored, post, status};
 use super::relatives::{give_access, spawn_with_restore};
 use crate::support::bucket::MockBucket;
-use crate::support::{Cluster, poll_until};
+use crate::support::{Cluster, assert_contains_all, poll_until};
 
 #[test]
 fn the_store_decides_what_a_name_is_and_a_refusal_says_what_was_found() {
@@ -34,4 +39,62 @@ fn the_store_decides_what_a_name_is_and_a_refusal_says_what_was_found() {
     }
     spawn_with_restore(node, "");
     node.wait_for_log(&["-restore has an empty value"]);
+}
+
+/// Starts a node that stores a snapshot each second, and keeps three. Returns their directory too.
+fn start_with_schedule() -> (Cluster, PathBuf) {
+    let cluster = Cluster::start_ready(1);
+    let folder = cluster.folder.path().join("backup");
+    let schedule =
+        json!({ "interval": "1s", "retain": 3, "storage_type": "local", "local_max_space": 0, "path_prefix": folder });
+    post(&cluster, "sys/storage/raft/snapshot-auto/config/log", &schedule).ok();
+    (cluster, folder)
+}
+
+/// Writes the secret `app`, waits for `count` snapshots that have it, and stops the node. Returns the last file.
+fn write_and_stop(cluster: &mut Cluster, folder: &Path, value: &str, count: usize) -> PathBuf {
+    poll_until("a write", 30, || cluster.put(0, "app", value).then_some(()));
+    let mut urls = std::collections::BTreeSet::new();
+    poll_until("further snapshots", 60, || {
+        urls.insert(status(cluster)["last_snapshot_url"].to_string());
+        (urls.len() > count + 1).then_some(())
+    });
+    cluster.nodes[0].terminate();
+    snapshots_in(folder).pop().expect("a snapshot")
+}
+
+fn snapshots_in(folder: &Path) -> Vec<PathBuf> {
+    let mut files = crate::support::node::list_tree(folder);
+    files.retain(|path| path.extension().is_some_and(|ending| ending == "snap"));
+    files.sort();
+    files
+}
+
+#[track_caller]
+fn assert_refused(cluster: &mut Cluster, argument: &str, words: &[&str]) {
+    let node = &mut cluster.nodes[0];
+    move_data_aside(node);
+    spawn_with_restore(node, argument);
+    assert!(!node.wait_for_exit(60).success());
+    assert_contains_all(&node.log(), words);
+}
+
+#[test]
+fn a_clone_keeps_the_snapshots_of_its_original_and_latest_asks() {
+    let (mut cluster, folder) = start_with_schedule();
+    write_and_stop(&mut cluster, &folder, "shared", 1);
+    let (data, image) = (cluster.nodes[0].data_dir(), cluster.folder.path().join("image"));
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &image]).status().expect("cp").success());
+    cluster.nodes[0].start();
+    cluster.unseal_all();
+    let original = write_and_stop(&mut cluster, &folder, "original", 1);
+
+    move_data_aside(&mut cluster.nodes[0]);
+    std::fs::rename(image, data).expect("the image");
+    cluster.nodes[0].start();
+    cluster.unseal_all();
+    let clone = write_and_stop(&mut cluster, &folder, "clone", 4);
+    assert!(original.exists() && cluster.nodes[0].log().contains("has not recorded"));
+    let [original, clone] = [original, clone].map(|path| format!("-restore={} ", path.display()));
+    assert_refused(&mut cluster, &format!("{}@latest", folder.display()), &["may be a clone", &original, &clone]);
 }

@@ -12,6 +12,7 @@
 //! | `job` | runs the writer on the active node, and reports its status |
 //! | `flush` | stores the rest of the log before a restore or a stop |
 //! | `replay` | builds the state of a time |
+//! | `newest` | finds the newest snapshot of each history in a folder |
 //! | `startup` | the argument of `server -restore` |
 
 mod end_hint;
@@ -19,6 +20,7 @@ pub mod flush;
 pub(crate) mod folder;
 pub(crate) mod inventory;
 pub(crate) mod job;
+mod newest;
 pub mod point;
 pub(crate) mod replay;
 pub mod segment;

@@ -10,8 +10,9 @@ use futures_util::{StreamExt, TryStreamExt};
 
 use super::folder::BackupFolder;
 use super::inventory::{FileName, Inventory, ReplayPlan, RestoreTarget, is_timeline, refusal};
+use super::newest::{Head, find_tips};
 use super::replay::Replay;
-use crate::receive::{ReceivedSnapshot, read_origin, receive_archive};
+use crate::receive::{ReceivedSnapshot, read_head, receive_archive};
 use crate::retention::{object_store_error, parse_name_time};
 use crate::scratch::LoadProgress;
 use holdfast_backend::logical::{Error, Result};
@@ -22,7 +23,7 @@ use holdfast_core::Core;
 use holdfast_node::history::BackupOrigin;
 use holdfast_node::object_store::{AzureAccess, AzureOptions, Options, S3Access, S3Options, Store};
 
-/// Number of snapshots that are opened to find the clusters that write to a folder.
+/// Number of snapshots that are opened to find the histories that write to a folder.
 const HEADS_MAX: usize = 50;
 
 /// Bytes at the start of a snapshot that contain its origin.
@@ -35,7 +36,7 @@ const SCHEMES: [&str; 3] = ["s3", "gs", "azure"];
 
 pub type Environment = Arc<BTreeMap<String, String>>;
 
-/// The backups that an argument may mean, one for each cluster.
+/// The backups that an argument may mean, one for each cluster or clone.
 pub struct BackupChoices {
     /// The argument without its time.
     base: String,
@@ -158,7 +159,7 @@ impl BackupChoices {
         Err(Error::invalid(match count {
             0 => format!("this folder has no scheduled snapshot of that time, and no segments{}", self.files),
             _ => format!(
-                "{count} clusters have written to this folder, and the newest may be a clone. Choose one:\n{}",
+                "{count} clusters have written to this folder, and the newest may be a clone or have a wrong clock. Choose one:\n{}",
                 lines.join("\n")
             ),
         }))
@@ -204,41 +205,57 @@ impl FolderContents {
         }
     }
 
-    /// Returns for each cluster its archive, or its last snapshot before the time if that has later data.
+    /// Returns for each history its archive, or its last snapshot before the time if that has later data.
     async fn choose_for_each_cluster(
         self,
         folder: &BackupFolder,
         target: RestoreTarget,
     ) -> Result<Vec<Result<Backup>>> {
-        let mut backups = BTreeMap::new();
-        for (path, inventory) in self.archives {
-            let plan = inventory.plan(target, None).map_err(|error| match path.is_empty() {
-                true => error,
-                false => Error::invalid(format!("{path}: {error}")),
-            });
-            let backup =
-                plan.map(|plan| Backup { content: Content::Archive(folder.child(&path), plan), path: path.clone() });
-            backups.insert(path, backup);
-        }
-        let is_early = |time: UnixTime| !matches!(target, RestoreTarget::Time(wanted) if time > wanted);
-        for (time, path, size) in self.snapshots.into_iter().rev().filter(|(time, ..)| is_early(*time)).take(HEADS_MAX)
-        {
-            let snapshot = Backup { path, content: Content::Snapshot(folder.clone(), Some(time), size) };
-            let origin = match snapshot.origin().await {
-                Ok(origin) => origin,
-                Err(outage @ Error::Unavailable(_)) => return Err(outage),
+        let (mut tips, mut backups) = (find_tips(self.read_heads(folder, target).await?), Vec::new());
+        for (path, inventory) in &self.archives {
+            let is_of_cluster = |head: &Head| *path == format!("archive/{}", head.cluster_id);
+            let plan = match inventory.plan(target, None) {
+                Ok(plan) => plan,
                 Err(error) => {
-                    tracing::warn!(%error, "-restore: ignoring {}, which cannot be read", snapshot.path);
+                    // An archive that lacks the time stays an error: a snapshot would silently lose more.
+                    tips.retain(|head| !is_of_cluster(head));
+                    backups.push(Err(if path.is_empty() { error } else { Error::invalid(format!("{path}: {error}")) }));
                     continue;
                 }
             };
-            // An archive that lacks the time stays an error: the snapshot would silently lose more.
-            let key = format!("archive/{}", origin.cluster_id);
-            if backups.get(&key).is_none_or(|other| other.as_ref().is_ok_and(|other| other.time() < Some(time))) {
-                backups.insert(key, Ok(snapshot));
+            if let [only] = tips.iter().filter(|head| is_of_cluster(head)).collect::<Vec<_>>()[..] {
+                match only.is_after_archive(&plan, target) {
+                    Some(true) => continue,
+                    Some(false) => tips.retain(|head| !is_of_cluster(head)),
+                    None => {}
+                }
+            }
+            backups.push(Ok(Backup { content: Content::Archive(folder.child(path), plan), path: path.clone() }));
+        }
+        let snapshots = tips.into_iter().map(|Head { time, path, size, .. }| {
+            Ok(Backup { path, content: Content::Snapshot(folder.clone(), Some(time), size) })
+        });
+        Ok(backups.into_iter().chain(snapshots).collect())
+    }
+
+    /// Opens the snapshots up to the time, the last name first. It leaves out those that an opened one names as ancestors.
+    async fn read_heads(&self, folder: &BackupFolder, target: RestoreTarget) -> Result<Vec<Head>> {
+        let is_early = |time: UnixTime| !matches!(target, RestoreTarget::Time(wanted) if time > wanted);
+        let (mut heads, mut opened) = (Vec::<Head>::new(), 0);
+        for (time, path, size) in self.snapshots.iter().rev().filter(|(time, ..)| is_early(*time)).cloned() {
+            if opened == HEADS_MAX || heads.iter().any(|head| head.names(time)) {
+                continue;
+            }
+            opened += 1;
+            let read = async { read_head(folder.get(&path, Some(HEAD_BYTES.min(size))).await?).await };
+            let read = read.await;
+            match read {
+                Ok((meta, _)) => heads.push(Head::new(time, path, size, meta)),
+                Err(outage @ Error::Unavailable(_)) => return Err(outage),
+                Err(error) => tracing::warn!(%error, "-restore: ignoring {path}, which cannot be read"),
             }
         }
-        Ok(backups.into_values().collect())
+        Ok(heads)
     }
 }
 
@@ -280,7 +297,7 @@ impl Backup {
 
     /// Reads the origin of the snapshot with which the backup begins.
     pub(crate) async fn origin(&self) -> Result<BackupOrigin> {
-        read_origin(self.open_snapshot(HEAD_BYTES).await?).await
+        Ok(read_head(self.open_snapshot(HEAD_BYTES).await?).await?.1)
     }
 
     async fn open_snapshot(&self, bytes_max: u64) -> Result<BoxStream<'static, Result<bytes::Bytes>>> {
