@@ -134,7 +134,10 @@ impl Server {
             log: self.log.into_args(env),
             exit_on_core_shutdown: self.exit_on_core_shutdown,
             migrate: self.migrate,
-            restore: self.restore,
+            // The status of a schedule prints its files as URLs.
+            restore: self.restore.map(|path| {
+                path.to_str().and_then(|text| text.strip_prefix("file://")).map_or(path.clone(), PathBuf::from)
+            }),
             // `ServerArgs` cannot carry this flag, and a real restore in its place would harm production.
             unknown: self.args.into_iter().chain(self.rehearsal.then(|| "-rehearsal".to_string())).collect(),
         }

@@ -98,3 +98,18 @@ fn a_clone_keeps_the_snapshots_of_its_original_and_latest_asks() {
     let [original, clone] = [original, clone].map(|path| format!("-restore={} ", path.display()));
     assert_refused(&mut cluster, &format!("{}@latest", folder.display()), &["may be a clone", &original, &clone]);
 }
+
+#[test]
+fn a_cut_snapshot_is_named_with_the_url_of_the_one_before() {
+    let (mut cluster, folder) = start_with_schedule();
+    let newest = write_and_stop(&mut cluster, &folder, &"saved".repeat(20_000), 2);
+    let file = std::fs::File::options().write(true).open(&newest).expect("a file");
+    file.set_len(file.metadata().expect("a size").len() * 4 / 5).expect("a shorter file");
+    let before = format!("file://{}", snapshots_in(&folder).iter().rev().nth(1).expect("a snapshot").display());
+    let words = [&*format!("{}: ", newest.display()), "cut off", &format!("-restore={before}")];
+    assert_refused(&mut cluster, &format!("file://{}@latest", folder.display()), &words);
+
+    let mut node = cluster.prepare_extra_node("restored", "");
+    spawn_with_restore(&mut node, &before);
+    assert_eq!(open_restored(&cluster, &mut node), "saved".repeat(20_000));
+}

@@ -96,7 +96,7 @@ impl BackupChoices {
             (BackupFolder::Directory(disk.clone(), argument.into()), &*text, None)
         } else if text.contains("://") && disk.open(argument, FileOptions::READ).await.is_err() {
             return Err(Error::invalid(
-                "a URL must begin with s3://, gs:// or azure://. Download any other backup, and give its path",
+                "a URL must begin with s3://, gs://, azure:// or file://. Download any other backup, and give its path",
             ));
         // The name of a snapshot may contain `@` too.
         } else if time.is_some() && disk.open(argument, FileOptions::READ).await.is_err() {
@@ -320,7 +320,27 @@ impl Backup {
         tracing::info!("-restore: reading a snapshot of {size} bytes");
         let (parts, progress) = (self.open_snapshot(u64::MAX).await?, LoadProgress::default());
         progress.begin("snapshot", size);
-        receive_archive(core, parts.inspect_ok(move |part| progress.advance(part.len() as u64)).boxed()).await
+        match receive_archive(core, parts.inspect_ok(move |part| progress.advance(part.len() as u64)).boxed()).await {
+            Err(damage @ Error::Invalid(_)) => Err(self.describe_damage(&damage).await),
+            received => received,
+        }
+    }
+
+    /// Adds the name of the file, and in a schedule's folder that of the snapshot before it.
+    async fn describe_damage(&self, damage: &Error) -> Error {
+        let (folder, time) = match &self.content {
+            Content::File(_, path) => return Error::invalid(format!("{}: {damage}", path.display())),
+            Content::Snapshot(folder, time, _) => (folder, *time),
+            Content::Archive(folder, _) => (folder, None),
+        };
+        let mut text = format!("{}: {damage}", folder.url(&self.path));
+        if let Some(time) = time
+            && let Ok(contents) = FolderContents::list(folder).await
+            && let Some((_, path, _)) = contents.snapshots.iter().rfind(|(other, ..)| *other < time)
+        {
+            text += &format!(". To start from the snapshot before it, use -restore={}", folder.url(path));
+        }
+        Error::invalid(text)
     }
 
     async fn replay(core: &Core, folder: BackupFolder, plan: ReplayPlan) -> Result<ReceivedSnapshot> {
