@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use futures_util::TryStreamExt;
 use sha2::{Digest, Sha256};
 
-use holdfast_backup::log_archive::startup::{BackupChoices, is_url};
+use holdfast_backup::log_archive::startup::BackupChoices;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_config::Config;
@@ -69,10 +69,7 @@ pub(super) async fn forget_failed_restore(directory: &Path, runtime: &Runtime) {
 }
 
 async fn hash_source(path: &Path, runtime: &Runtime) -> Result<String, String> {
-    if is_url(path) {
-        return Err("a rehearsal reaches no bucket: copy the backup to this machine".into());
-    }
-    let found = BackupChoices::find(runtime, &std::sync::Arc::default(), path).await;
+    let found = BackupChoices::find(runtime, &super::process::environment().0, path).await;
     match found
         .and_then(|found| found.into_only(runtime.clock.now()))
         .map_err(|error| error.to_string())?

@@ -113,3 +113,15 @@ fn a_cut_snapshot_is_named_with_the_url_of_the_one_before() {
     spawn_with_restore(&mut node, &before);
     assert_eq!(open_restored(&cluster, &mut node), "saved".repeat(20_000));
 }
+
+#[test]
+fn a_rehearsal_reads_its_backup_from_a_bucket() {
+    let mut cluster = Cluster::start_ready(1);
+    assert!(cluster.put(0, "app", "saved"));
+    let (bucket, snapshot) = (MockBucket::start(cluster.ports.next()), std::fs::read(save_snapshot(&cluster)).unwrap());
+    bucket.state().objects.insert("a.snap".into(), snapshot);
+    let mut node = cluster.prepare_extra_node("rehearsal", "");
+    give_access(&mut node, &bucket.schedule("1h", "0"));
+    node.spawn(&[&format!("-config={}", node.config_path().display()), "-restore=s3://backups/a.snap", "-rehearsal"]);
+    assert_eq!(open_restored(&cluster, &mut node), "saved");
+}

@@ -69,7 +69,7 @@ struct FolderContents {
 }
 
 /// Returns whether an argument names a bucket.
-pub fn is_url(argument: &Path) -> bool {
+fn is_url(argument: &Path) -> bool {
     argument.to_string_lossy().split_once("://").is_some_and(|(scheme, _)| SCHEMES.contains(&&*scheme.to_lowercase()))
 }
 
@@ -406,6 +406,7 @@ async fn open_bucket(runtime: &Runtime, environment: &Environment, url: &str) ->
             Options::Azure(AzureOptions { container: next()?, account: bucket, endpoint, environment: None, access })
         }
     };
-    let store = Store::new(runtime, options, environment).await.map_err(object_store_error)?;
+    // A rehearsal may connect too, because `-restore` only lists and reads.
+    let store = Store::new(&runtime.with_open_network(), options, environment).await.map_err(object_store_error)?;
     Ok(BackupFolder::Bucket(Arc::new(store), names.map(|name| format!("{name}/")).collect()))
 }
