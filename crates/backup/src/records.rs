@@ -293,6 +293,8 @@ pub(crate) struct CheckStatus {
     pub(crate) attempts: u32,
     /// Start of the last check that passed.
     pub(crate) verified: Option<UnixTime>,
+    /// URL of the last snapshot that a check has restored. Retention keeps it, since all later ones may be damaged.
+    pub(crate) verified_url: String,
     /// Time and description of the last damage. They stay after a later check has passed.
     pub(crate) damage: Option<(UnixTime, String)>,
     /// Whether no check has passed since that damage.

@@ -309,7 +309,9 @@ impl<'a> Destination<'a> {
     ) -> Option<String> {
         let own: Vec<StoredSnapshot> =
             own.iter().filter(|old| !self.protection.belongs_to_twin(old.taken_at)).cloned().collect();
-        let surplus = self.schedule.surplus_snapshots(&own, room, now, &self.protection);
+        let check = before.map(|before| &before.check).filter(|_| !self.schedule.verify_interval.is_zero());
+        let verified = check.and_then(|check| parse_name_time(&check.verified_url));
+        let surplus = self.schedule.surplus_snapshots(&own, room, now, &self.protection, verified);
         let mut names: Vec<String> = surplus.map(|old| old.name.clone()).collect();
         if !names.is_empty() && before.is_some_and(|before| before.holds_retention(self.schedule)) {
             return Some("old snapshots stay until a self-check passes".into());
@@ -467,13 +469,14 @@ impl Schedule {
     }
 
     /// Returns the old snapshots to delete after a new one was stored: beyond the number to keep, too old, or beyond
-    /// `room` bytes.
+    /// `room` bytes. The one of the time `verified` gives way only to that last limit.
     fn surplus_snapshots<'a>(
         &self,
         kept: &'a [StoredSnapshot],
         room: u64,
         now: UnixTime,
         protection: &'a Protection,
+        verified: Option<UnixTime>,
     ) -> impl Iterator<Item = &'a StoredSnapshot> {
         let (retain, cutoff) = (self.retain, self.age_cutoff(kept.iter().map(|old| old.taken_at), now));
         let mut sum = 0u64;
@@ -486,7 +489,7 @@ impl Schedule {
                 sum = sum.saturating_add(old.size);
                 let is_expired =
                     retain > 0 && *at as u64 + 1 >= retain || cutoff.is_some_and(|cutoff| old.taken_at < cutoff);
-                is_expired && !protection.is_recent(old.taken_at) || sum > room
+                is_expired && !protection.is_recent(old.taken_at) && Some(old.taken_at) != verified || sum > room
             })
             .map(|(_, old)| old)
     }
@@ -633,7 +636,7 @@ mod tests {
         let goes = |schedule: &Schedule, files: Vec<(String, u64)>, room| -> Vec<i64> {
             let kept = schedule.stored_snapshots(files.into_iter());
             schedule
-                .surplus_snapshots(&kept, room, day(100), &Protection::default())
+                .surplus_snapshots(&kept, room, day(100), &Protection::default(), None)
                 .map(|old| old.taken_at.0 / day(1).0)
                 .collect()
         };

@@ -65,6 +65,9 @@ impl SelfCheck<'_> {
             return false;
         }
         let snapshot = self.check_snapshot(status).await.err();
+        if snapshot.is_none() {
+            status.check.verified_url.clone_from(&status.url);
+        }
         let lost = writer.as_deref().and_then(ArchiveWriter::take_lost_file);
         let archive = match (lost, ready_writer) {
             (Some(url), _) => Some(CheckFailure::Damaged(format!("{url} is missing"))),

@@ -137,7 +137,7 @@ fn lost_snapshots_are_replaced_after_growing_pauses() {
 fn retention_continues_after_held_and_refused_files() {
     let (cluster, bucket) = start_with_bucket();
     let mut schedule = bucket.schedule("1s", "1s");
-    schedule["retain"] = 1000.into();
+    (schedule["retain"], schedule["verify_interval"]) = (1000.into(), 0.into());
     start_archive(&cluster, &schedule);
     let kinds = [("archive/", ".snap"), ("archive/", ".seg"), ("vault-snapshot-", ".snap")];
     let files = poll_until("three files of each kind", 60, || {

@@ -24,7 +24,7 @@ impl Backed {
         backed.set(&json!({
             "interval": "1s", "retain": 2, "path_prefix": "vault", "storage_type": "aws-s3", "aws_s3_bucket": "backups",
             "aws_s3_region": "us-east-1", "aws_s3_endpoint": backed.relay.address(), "aws_access_key_id": "test",
-            "aws_secret_access_key": "test-secret",
+            "aws_secret_access_key": "test-secret", "verify_interval": "1s",
         }));
         backed
     }

@@ -31,14 +31,14 @@ initialize "setup" {
     operation = "update"
     path      = "sys/storage/raft/snapshot-auto/config/bucket"
     data = {
-      interval = "1s", retain = 2, latest = true, storage_type = "aws-s3", aws_s3_bucket = "backups"
+      interval = "1s", retain = 2, verify_interval = 0, latest = true, storage_type = "aws-s3", aws_s3_bucket = "backups"
       aws_s3_region = "us-east-1", aws_s3_endpoint = "ENDPOINT", aws_access_key_id = "test", aws_secret_access_key = "test"
     }
   }
   request "directory" {
     operation = "update"
     path      = "sys/storage/raft/snapshot-auto/config/directory"
-    data      = { interval = "1s", retain = 2, storage_type = "local", path_prefix = "DIRECTORY", local_max_space = 0 }
+    data      = { interval = "1s", retain = 2, verify_interval = 0, storage_type = "local", path_prefix = "DIRECTORY", local_max_space = 0 }
   }
 }
 "#;

@@ -135,6 +135,27 @@ fn retention_deletes_nothing_until_a_check_passes() {
 }
 
 #[test]
+fn the_last_verified_snapshot_outlasts_damaged_uploads() {
+    let mut cluster = Cluster::start_ready(1);
+    let bucket = MockBucket::start(cluster.ports.next());
+    post(&cluster, CONFIG, &bucket.schedule("1s", "0")).ok();
+    wait_for(&cluster, "verified");
+    bucket.state().damages_uploads = true;
+    let mut seen = std::collections::BTreeSet::new();
+    poll_until("further snapshots", 60, || {
+        seen.extend(bucket.names(DATED, ".snap"));
+        (seen.len() > 5).then_some(())
+    });
+    let good =
+        poll_until("retention", 30, || Some(bucket.names(DATED, ".snap")).filter(|names| names.len() <= 2)).remove(0);
+    assert!(bucket.state().objects[&good].starts_with(&[0x1f, 0x8b]), "{good} is damaged too");
+
+    bucket.state().damages_uploads = false;
+    check_often(&cluster);
+    poll_until("a later one replaces it", 60, || (!bucket.state().objects.contains_key(&good)).then_some(()));
+}
+
+#[test]
 fn a_missing_right_to_read_changes_only_the_status() {
     let (cluster, bucket) = start_verified("1s");
     bucket.state().forbidden_methods = vec!["GET"];
@@ -143,7 +164,8 @@ fn a_missing_right_to_read_changes_only_the_status() {
     poll_until("the refusal", 60, || status(&cluster)["verify_error"].as_str()?.contains("AccessDenied").then_some(()));
     let newest = bucket.names(DATED, ".snap").pop().expect("a snapshot");
     poll_until("retention", 60, || {
-        [&first, &newest].iter().all(|name| !bucket.state().objects.contains_key(*name)).then_some(())
+        let names = bucket.names(DATED, ".snap");
+        (names.len() == 2 && names[0] == first && names[1] > newest).then_some(())
     });
     let status = status(&cluster);
     assert!(status["verify_status"] == "not verified" && status["last_verify_failure"] == "", "{status}");

@@ -37,6 +37,8 @@ pub struct BucketState {
     pub damages_downloads: bool,
     /// Whether each upload loses its last byte.
     pub truncates_uploads: bool,
+    /// Whether each upload is stored as zeros.
+    pub damages_uploads: bool,
     /// Requests for an object with these methods get 403.
     pub forbidden_methods: Vec<&'static str>,
 }
@@ -95,7 +97,8 @@ impl MockBucket {
             _ if state.forbidden_methods.contains(&method) => return error(403, "AccessDenied"),
             ("PUT", _) => {
                 let length = body.len().saturating_sub(state.truncates_uploads.into());
-                state.objects.insert(name.to_string(), body[..length].to_vec());
+                let stored = if state.damages_uploads { vec![0; length] } else { body[..length].to_vec() };
+                state.objects.insert(name.to_string(), stored);
             }
             ("DELETE", Some(code)) => return error(403, code),
             ("DELETE", None) => drop(state.objects.remove(name)),
