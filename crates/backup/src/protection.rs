@@ -1,6 +1,7 @@
 //! Decides which backups retention must leave, for snapshots and the log archive alike.
 //!
-//! 1. A backup from before a restore or a recovery, or from before its schedule, stays for seven days after that event.
+//! 1. A backup from before a restore or a recovery, or from before its schedule or its present limits, stays for seven days
+//!    after that event.
 //! 2. A backup with writes that a recovery has lost stays until an operator adopts it.
 //! 3. Of two schedules with the same folder and prefix, each counts only its own snapshots.
 
@@ -44,6 +45,27 @@ impl Schedule {
         let inherited = Inherited(inherited.unwrap_or_default());
         let other_tags = twins.filter_map(|(_, other, _)| other.tag).filter(|tag| Some(*tag) != self.tag).collect();
         Ok(Protection { until, history, adopted, own_tag: self.tag, other_tags, inherited })
+    }
+
+    /// Returns `local_max_space` in bytes.
+    pub(crate) fn space_limit(&self) -> u64 {
+        if self.local_max_space == 0 { u64::MAX } else { self.local_max_space }
+    }
+
+    /// Returns the limit for the space that retention obeys at this time.
+    pub(crate) fn held_space_limit(&self, now: UnixTime) -> u64 {
+        let is_held = self.began.is_some_and(|at| Some(at) > self.adopted && now.since(at) < UNDO_TIME);
+        self.earlier_space.filter(|_| is_held).unwrap_or(0).max(self.space_limit())
+    }
+
+    /// Returns whether this schedule would delete backups that `before` keeps.
+    pub(crate) fn retains_less_than(&self, before: &Schedule) -> bool {
+        let limits = |schedule: &Schedule| {
+            let [by_count, by_age] =
+                schedule.retention_spans().map(|span| span.map_or(u64::MAX, |span| span.as_secs()));
+            [by_count, by_age, schedule.retain.wrapping_sub(1), schedule.space_limit()]
+        };
+        limits(self).into_iter().zip(limits(before)).any(|(new, old)| new < old)
     }
 
     /// Returns the time in the name of a snapshot that begins at `start`.

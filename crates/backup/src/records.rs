@@ -73,9 +73,12 @@ pub(crate) struct Schedule {
     /// Time between two self-checks; zero turns them off.
     #[serde(default = "default_verify_interval")]
     pub(crate) verify_interval: Duration,
-    /// When the schedule began to count the snapshots in its folder.
+    /// When the schedule began to count the snapshots in its folder, or to retain fewer of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) began: Option<UnixTime>,
+    /// The limit for the space before `began`, in bytes. It applies while the earlier backups stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) earlier_space: Option<u64>,
     /// When an operator has last ended the protection of earlier backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) adopted: Option<UnixTime>,
@@ -226,6 +229,7 @@ impl Schedule {
             archive_interval: Duration::ZERO,
             verify_interval: default_verify_interval(),
             began: None,
+            earlier_space: None,
             adopted: None,
             tag: None,
         }

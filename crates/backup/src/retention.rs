@@ -147,7 +147,7 @@ impl<'a> Destination<'a> {
 
     async fn put_locally(&self, new: &NewSnapshot<'_>, term: u64, before: Option<&Status>) -> Result<StoreReport> {
         let (schedule, size) = (self.schedule, new.size);
-        let max = if schedule.local_max_space == 0 { u64::MAX } else { schedule.local_max_space };
+        let max = schedule.space_limit();
         if size > max {
             return Err(Error::invalid(format!("the snapshot has {size} bytes, but local_max_space is {max}")));
         }
@@ -163,7 +163,8 @@ impl<'a> Destination<'a> {
             Err(error) => return Ok(self.report_unrecorded(path.url(), new, before, &error)),
         };
         let (own, foreign) = self.split_by_owner(&inventory, &ledger).await;
-        let warnings = Vec::from_iter(self.delete_surplus(&own, max - size, new.taken_at, before).await);
+        let room = schedule.held_space_limit(self.core.runtime.clock.now()) - size;
+        let warnings = Vec::from_iter(self.delete_surplus(&own, room, new.taken_at, before).await);
         if let Err(error) = self.forget_deleted_files(&own, term).await {
             tracing::debug!(%error, "could not remove deleted snapshots from their record, where they do no harm");
         }

@@ -7,7 +7,8 @@ use serde_json::json;
 
 use super::copies::save_snapshot;
 use super::log_archive::{
-    BackgroundWriter, now, open_restored, post, read_at, spawn_restore, start_archive, status, write_and_archive,
+    BackgroundWriter, now, open_restored, post, read_at, release_backups, spawn_restore, start_archive, status,
+    write_and_archive,
 };
 use crate::support::bucket::MockBucket;
 use crate::support::{Cluster, ExtraConfig, Node, poll_until};
@@ -149,6 +150,7 @@ fn retention_continues_after_held_and_refused_files() {
 
     refuse("AccessDenied");
     post(&cluster, CONFIG, &json!({ "retain": 1 })).ok();
+    release_backups(&cluster);
     poll_until("the other files expire", 60, || ([are_stored(0), are_stored(2)] == [[false; 3]; 2]).then_some(()));
     poll_until("the refusals", 60, || reports().iter().all(|text| text.contains("AccessDenied")).then_some(()));
 

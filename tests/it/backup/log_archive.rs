@@ -61,6 +61,11 @@ pub(super) fn status(cluster: &Cluster) -> Value {
     cluster.active().get(&format!("{API}/status/log"), &cluster.root).json()["data"].clone()
 }
 
+/// Ends the protection of the backups from before a lowered limit.
+pub(super) fn release_backups(cluster: &Cluster) {
+    post(cluster, &format!("{API}/adopt/log"), &json!({})).ok();
+}
+
 fn local_schedule(cluster: &Cluster, archive_interval: &str) -> Value {
     json!({
         "interval": "1h", "archive_interval": archive_interval, "storage_type": "local", "local_max_space": 0,

@@ -22,6 +22,45 @@ fn status_with(cluster: &Cluster, field: &str) -> Value {
     })
 }
 
+fn count_snapshots(directory: &Path) -> usize {
+    let names = std::fs::read_dir(directory).unwrap().map(|file| file.unwrap().file_name());
+    names.filter(|name| name.to_string_lossy().ends_with(".snap")).count()
+}
+
+#[test]
+fn a_lowered_limit_keeps_the_earlier_backups_until_an_adoption() {
+    let cluster = Cluster::start_ready(1);
+    let post = |path: &str, body: Value| cluster.active().http("POST", path, &cluster.root, &body);
+    let limits = [("retain", 1), ("local_max_space", 100_000), ("retain_days", 1)];
+    assert!(cluster.put(0, "app", &"x".repeat(50_000)));
+    for (name, _) in limits {
+        let directory = cluster.folder.path().join(name);
+        let body = json!({ "interval": "1s", "retain": 30, "storage_type": "local", "path_prefix": directory, "local_max_space": 0 });
+        post(&format!("{CONFIG}-{name}"), body).ok();
+    }
+    let wait_for = |name: &str, holds: fn(usize) -> bool| {
+        poll_until(name, 60, || holds(count_snapshots(&cluster.folder.path().join(name))).then_some(()));
+    };
+    for (name, value) in limits {
+        wait_for(name, |count| count >= 3);
+        assert_contains_all(
+            &post(&format!("{CONFIG}-{name}"), json!({ name: value })).text(),
+            &["stay for seven days"],
+        );
+    }
+    for (name, _) in &limits[..2] {
+        let (path, mut urls) = (format!("{CONFIG}-{name}"), std::collections::BTreeSet::new());
+        poll_until("two further snapshots", 60, || {
+            let status = cluster.active().get(&path.replace("/config/", "/status/"), &cluster.root).json();
+            urls.insert(status["data"]["last_snapshot_url"].to_string());
+            (urls.len() > 2).then_some(())
+        });
+        assert!(count_snapshots(&cluster.folder.path().join(name)) > 3, "{name}");
+        post(&path.replace("/config/", "/adopt/"), json!({})).ok();
+        wait_for(name, |count| count <= 2);
+    }
+}
+
 #[test]
 fn a_directory_that_cannot_be_written_is_refused() {
     let cluster = Cluster::start_ready(1);

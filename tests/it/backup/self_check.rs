@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::copies::save_snapshot;
-use super::log_archive::{post, start_archive, status, write_and_archive};
+use super::log_archive::{post, release_backups, start_archive, status, write_and_archive};
 use crate::support::bucket::MockBucket;
 use crate::support::{Cluster, assert_contains_all, poll_until};
 
@@ -122,6 +122,7 @@ fn retention_deletes_nothing_until_a_check_passes() {
     wait_for(&cluster, "failed");
     let (files, count) = (bucket.names("", ""), bucket.names("archive/", ".snap").len());
     post(&cluster, CONFIG, &json!({ "interval": "1s" })).ok();
+    release_backups(&cluster);
     poll_until("more snapshots", 60, || (bucket.names("archive/", ".snap").len() > count + 4).then_some(()));
     assert!(files.iter().all(|name| bucket.state().objects.contains_key(name)));
     let metrics = cluster.active().get("sys/metrics?format=prometheus", &cluster.root).text();
@@ -161,6 +162,7 @@ fn a_missing_right_to_read_changes_only_the_status() {
     bucket.state().forbidden_methods = vec!["GET"];
     let first = bucket.names(DATED, ".snap").remove(0);
     post(&cluster, CONFIG, &json!({ "interval": "1s", "verify_interval": "1s" })).ok();
+    release_backups(&cluster);
     poll_until("the refusal", 60, || status(&cluster)["verify_error"].as_str()?.contains("AccessDenied").then_some(()));
     let newest = bucket.names(DATED, ".snap").pop().expect("a snapshot");
     poll_until("retention", 60, || {

@@ -332,8 +332,18 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     }
     let has_archived = before.as_ref().is_some_and(Schedule::archives);
     let mut schedule = update_schedule(before.clone(), context.request)?;
-    if before.is_none_or(|before| before.destination() != schedule.destination()) {
-        (schedule.began, schedule.tag) = (backup_time(core), None);
+    let mut response = Response::empty();
+    match before.as_ref().filter(|before| before.destination() == schedule.destination()) {
+        None => (schedule.began, schedule.earlier_space, schedule.tag) = (backup_time(core), None, None),
+        Some(before) if schedule.retains_less_than(before) => {
+            let space = before.held_space_limit(core.runtime.clock.now());
+            (schedule.began, schedule.earlier_space) = (backup_time(core), Some(space));
+            response = response.warn(format!(
+                "the schedule retains less than before, so its present backups stay for seven days. To let them expire at \
+                 once, run `vault write -f sys/storage/raft/snapshot-auto/adopt/{name}`"
+            ));
+        }
+        Some(_) => {}
     }
     if schedule.archives() {
         require_only_archive(context, &name).await?;
@@ -347,7 +357,6 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     let others = load_schedules(core, context.unsealed).await?;
     let is_twin = |other: &str, found: &Schedule| other != name && found.destination() == schedule.destination();
     let has_twin = others.iter().any(|(other, found, _)| is_twin(other, found) && found.tag.is_none());
-    let mut response = Response::empty();
     response.warnings.extend(memory_disk_warning(core, &schedule));
     response.warnings.extend(temporary_directory_warning(core, &schedule).await);
     if has_twin && schedule.tag.is_none() {
@@ -465,6 +474,7 @@ fn update_schedule(before: Option<Schedule>, request: &Request) -> Result<Schedu
             .or(was.map(|was| was.verify_interval))
             .unwrap_or_else(records::default_verify_interval),
         began: was.and_then(|was| was.began),
+        earlier_space: was.and_then(|was| was.earlier_space),
         adopted: was.and_then(|was| was.adopted),
         tag: was.and_then(|was| was.tag),
     };
