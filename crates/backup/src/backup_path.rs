@@ -6,8 +6,11 @@ use std::path::{Path, PathBuf};
 
 use crate::log_archive::folder::BackupFolder;
 use holdfast_base::runtime::disk::{DirEntry, Disk, File, FileOptions};
-use holdfast_base::runtime::path_advice;
+use holdfast_base::runtime::{Entropy, path_advice};
 use holdfast_core::Core;
+
+/// A hidden file with a random text, which tells a shared directory from one on each node's own disk.
+const ID_FILE: &str = ".holdfast-directory-id";
 
 pub(super) struct BackupPath {
     disk: Disk,
@@ -63,6 +66,19 @@ impl BackupPath {
     /// Returns the free bytes in the directory of this file.
     pub async fn free_space(&self) -> io::Result<u64> {
         self.disk.free_space(self.parent()).await
+    }
+
+    pub async fn directory_id(&self) -> Option<String> {
+        String::from_utf8(self.disk.read(&self.path.join(ID_FILE)).await.ok()?.into()).ok()
+    }
+
+    /// Returns `None` if the directory has no id, and cannot get one.
+    pub async fn ensure_directory_id(&self, entropy: &Entropy) -> Option<String> {
+        if let Some(id) = self.directory_id().await {
+            return Some(id);
+        }
+        let id = entropy.uuid();
+        self.disk.replace(&self.path.join(ID_FILE), id.clone().into()).await.ok().map(|()| id)
     }
 
     pub async fn temporary_path_warning(&self, data_dir: &Path) -> Option<String> {

@@ -274,8 +274,10 @@ pub(crate) struct Status {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct SnapshotFacts {
-    /// `node_id` of the node that stored it, or of the last one that has seen it in a directory.
+    /// `node_id` of the node that stored it.
     pub(crate) node: String,
+    /// Id of its directory, by which another node knows whether it sees the same one.
+    pub(crate) directory_id: Option<String>,
     /// Whether `latest.snap` is its copy.
     pub(crate) has_latest: bool,
     /// Hash of its shared records.

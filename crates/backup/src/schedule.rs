@@ -182,10 +182,6 @@ impl ScheduleJob<'_> {
             status.snapshot.seal = Some(seal);
             self.store(&unsealed, named, &status).await;
         }
-        if sees_file_of_other_node(core, &status).await {
-            status.snapshot.node = core.raft.identity().label();
-            self.store(&unsealed, named, &status).await;
-        }
         if !status.check.is_damaged
             && Backups::of(core).log_archive.writer(name).is_some_and(|writer| writer.has_lost_file())
         {
@@ -273,13 +269,6 @@ impl ScheduleJob<'_> {
     }
 }
 
-/// Returns whether the nodes share the directory of the last snapshot. If that file vanishes later, it is really lost.
-async fn sees_file_of_other_node(core: &Core, status: &Status) -> bool {
-    let path = status.url.strip_prefix("file://").filter(|_| status.snapshot.node != core.raft.identity().label());
-    let Some(path) = path else { return false };
-    BackupPath::new(core, path).open().await.is_ok()
-}
-
 /// Updates the metrics of the schedules. The results are stored in the cluster, so a new active node reports them at
 /// once.
 fn update_gauges(core: &Core, schedules: &[(String, Schedule, Option<Status>)], unnoted: &BTreeMap<String, Status>) {
@@ -330,7 +319,12 @@ async fn store_snapshot(
         let new = NewSnapshot { path: &unfinished, size: file.size, taken_at: schedule.name_time(start) };
         // A restore or an adoption may have changed the protection meanwhile.
         let report = Destination::open(core, unsealed, schedule).await?.put(&new, term, before).await?;
+        let directory_id = match schedule.storage_kind() {
+            LOCAL => BackupPath::new(core, &directory).ensure_directory_id(&core.runtime.entropy).await,
+            _ => None,
+        };
         let facts = SnapshotFacts {
+            directory_id,
             node: core.raft.identity().label(),
             has_latest: schedule.latest && schedule.storage_kind() != LOCAL && !report.is_latest_stale,
             content: Some(file.content),

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use serde_json::{Map, Value, json};
 
 use crate::Backups;
+use crate::backup_path::BackupPath;
 use crate::file::SealDigest;
 use crate::log_archive::folder::BackupFolder;
 use crate::log_archive::job::is_failing;
@@ -157,12 +158,20 @@ impl SelfCheck<'_> {
         plant!("self-check-blames-other-node", return Ok(None));
         Ok(if !matches!(destination.folder().get(file, None).await, Err(Error::Invalid(_))) {
             None
-        } else if self.schedule.storage_kind() == LOCAL && status.snapshot.node != self.core.raft.identity().label() {
+        } else if self.may_be_on_other_disk(status).await {
             Some("another node has stored it, probably on its own disk")
         } else {
             // A restore rewinds the status, and a leader may fail between its retention and its status.
             destination.has_newer_snapshot(file).await?.then_some("a newer snapshot has replaced it")
         })
+    }
+
+    async fn may_be_on_other_disk(&self, Status { snapshot, .. }: &Status) -> bool {
+        if self.schedule.storage_kind() != LOCAL || snapshot.node == self.core.raft.identity().label() {
+            return false;
+        }
+        let id = BackupPath::new(self.core, &self.schedule.path_prefix).directory_id().await;
+        id.is_none() || id != snapshot.directory_id
     }
 
     async fn check_archive(&self, writer: &ArchiveWriter) -> Result<(), CheckFailure> {

@@ -83,7 +83,7 @@ fn a_failed_snapshot_is_tried_again_soon_and_at_once_after_a_change() {
     schedule(&cluster, &directory, 0).ok();
     let good = status_with(&cluster, "last_snapshot_url");
     assert_eq!(good["last_snapshot_error"], "");
-    assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 1, "only the snapshot is left");
+    assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 2, "only the snapshot and the directory's id are left");
 
     // A change does not repeat a good snapshot, which would replace an older one.
     schedule(&cluster, &directory, 1 << 30).ok();
@@ -103,7 +103,22 @@ fn a_hung_folder_stops_no_other_schedule_and_reports_its_deadline() {
         let body = json!({ "interval": "2s", "retain": 9, "storage_type": "local", "path_prefix": directory, "local_max_space": 0 });
         cluster.active().http("POST", &format!("{CONFIG}{suffix}"), &cluster.root, &body).ok();
     }
-    poll_until("further snapshots", 90, || (std::fs::read_dir(&sound).unwrap().count() >= 9).then_some(()));
+    poll_until("further snapshots", 90, || (count_snapshots(&sound) >= 9).then_some(()));
     let error = status_with(&cluster, "last_snapshot_error")["last_snapshot_error"].to_string();
     assert_contains_all(&error, &["has not ended after 30s"]);
+}
+
+#[test]
+fn a_snapshot_that_is_deleted_during_a_failover_fails_the_check() {
+    let mut cluster = Cluster::start_ready_quick(3);
+    schedule(&cluster, &cluster.folder.path().join("backup"), 0).ok();
+    let url = status_with(&cluster, "last_verified_time")["last_snapshot_url"].take();
+    let (url, active) = (url.as_str().unwrap(), cluster.active_index());
+    cluster.nodes[active].kill();
+    std::fs::remove_file(url.strip_prefix("file://").unwrap()).unwrap();
+    cluster.active().http("POST", CONFIG, &cluster.root, &json!({ "verify_interval": "1s" })).ok();
+    assert_contains_all(
+        &status_with(&cluster, "last_verify_failure")["last_verify_failure"].to_string(),
+        &[url, "is missing"],
+    );
 }
