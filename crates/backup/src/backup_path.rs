@@ -81,6 +81,12 @@ impl BackupPath {
         self.disk.replace(&self.path.join(ID_FILE), id.clone().into()).await.ok().map(|()| id)
     }
 
+    /// Resolves symbolic links, as far as the paths exist.
+    pub async fn is_inside(&self, directory: &Path) -> bool {
+        let (own, other) = (self.disk.real_path(&self.path).await, self.disk.real_path(directory).await);
+        own.is_ok_and(|own| other.is_ok_and(|other| own.starts_with(other)))
+    }
+
     pub async fn temporary_path_warning(&self, data_dir: &Path) -> Option<String> {
         path_advice::temporary_path_warning(&self.disk, &self.path, data_dir).await
     }

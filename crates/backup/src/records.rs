@@ -268,6 +268,9 @@ pub(crate) struct Status {
     pub(crate) snapshot: SnapshotFacts,
     #[serde(default)]
     pub(crate) check: CheckStatus,
+    /// Why the directory will lose its files. The schedule still stores snapshots there, but counts as failing.
+    #[serde(default)]
+    pub(crate) temporary: Option<String>,
 }
 
 /// The last successful snapshot. All fields are empty if an earlier release took it.
@@ -344,6 +347,10 @@ fn retry_delay(failures: u32, interval: Duration) -> Duration {
 }
 
 impl Status {
+    pub(crate) fn failure(&self) -> Option<&str> {
+        if self.error.is_empty() { self.temporary.as_deref() } else { Some(&self.error) }
+    }
+
     /// Returns the time of the last successful snapshot.
     pub(crate) fn last_success(&self) -> Option<UnixTime> {
         self.end.or(self.good_before)

@@ -177,6 +177,14 @@ impl ScheduleJob<'_> {
                 status
             }
         };
+        let temporary = temporary_directory_reason(core, schedule).await;
+        if temporary != status.temporary {
+            if let Some(reason) = &temporary {
+                tracing::error!(schedule = name, "automated snapshots get lost, because {reason}");
+            }
+            status.temporary = temporary;
+            self.store(&unsealed, named, &status).await;
+        }
         if status.error.is_empty() && status.snapshot.seal.is_none() {
             // An earlier release took the snapshot. A self-check shows whether it really has these keys.
             status.snapshot.seal = Some(seal);
@@ -219,7 +227,6 @@ impl ScheduleJob<'_> {
                 foreign.len()
             ));
         }
-        warnings.extend(temporary_directory_warning(core, schedule).await);
         let warning = warnings.join("; ");
         if !warning.is_empty() && before.warning != warning {
             tracing::warn!(schedule = name, "the automated snapshot is stored, but {warning}");
@@ -240,6 +247,7 @@ impl ScheduleJob<'_> {
             unrecorded,
             snapshot,
             check,
+            temporary: before.temporary,
             ..Status::default()
         }
     }
@@ -276,7 +284,7 @@ fn update_gauges(core: &Core, schedules: &[(String, Schedule, Option<Status>)], 
     let mut checks = Vec::new();
     for (name, schedule, noted) in schedules {
         let Some(status) = unnoted.get(name).or(noted.as_ref()) else { continue };
-        failing.push((vec![name.clone()], f64::from(u8::from(!status.error.is_empty()))));
+        failing.push((vec![name.clone()], f64::from(u8::from(status.failure().is_some()))));
         good.extend(status.last_success().map(|time| (vec![name.clone()], time.seconds() as f64)));
         stale.push((vec![name.clone()], f64::from(u8::from(schedule.latest && status.is_latest_stale))));
         foreign.extend(status.foreign.map(|count| (vec![name.clone()], count as f64)));
@@ -349,6 +357,20 @@ async fn remove_unfinished_files(directory: &BackupPath, writer: &str) {
     }
 }
 
+/// Refuses a directory whose snapshots would be lost together with the data, or earlier.
+///
+/// # Errors
+/// 400 with the reason.
+pub(crate) async fn check_new_directory(core: &Core, schedule: &Schedule) -> Result<()> {
+    let data_dir = core.raft.data_dir();
+    if BackupPath::new(core, &schedule.path_prefix).is_inside(data_dir).await {
+        let text = format!("must be outside the data directory {}, which a repair moves aside", data_dir.display());
+        return Err(Error::field("path_prefix", &text));
+    }
+    let reason = temporary_directory_reason(core, schedule).await;
+    reason.map_or(Ok(()), |reason| Err(Error::field("path_prefix", &format!("{reason}; choose a lasting directory"))))
+}
+
 /// Checks that this node can create files in the directory of a local schedule. Creates the directory if it is missing.
 ///
 /// # Errors
@@ -366,8 +388,8 @@ pub(crate) async fn check_directory(core: &Core, directory: &str) -> Result<()> 
     })
 }
 
-/// Returns a warning if the snapshots of a local schedule would not outlast this node's service or container.
-pub(crate) async fn temporary_directory_warning(core: &Core, schedule: &Schedule) -> Option<String> {
+/// Returns why the snapshots of a local schedule would not outlast this node's service or container.
+pub(crate) async fn temporary_directory_reason(core: &Core, schedule: &Schedule) -> Option<String> {
     let directory = (schedule.storage_kind() == LOCAL).then_some(Path::new(&schedule.path_prefix))?;
     BackupPath::new(core, directory).temporary_path_warning(core.raft.data_dir()).await
 }

@@ -47,12 +47,11 @@ def paths(node: Machine) -> None:
     for command in (f"{SCHEDULE} path_prefix=", "vault audit enable file file_path="):
         expect("ReadWritePaths=", node.refusal(f"{command}/backup/new"))
         expect("ProtectHome=", node.refusal(f"{command}/home/backup/new"))
-    expect("PrivateTmp=", node.run(f"{SCHEDULE} path_prefix=/var/tmp/backups 2>&1"))
-    node.wait_for("holdfast operator raft snapshot auto status | grep 'is temporary'")
+    expect("PrivateTmp=", node.refusal(f"{SCHEDULE} path_prefix=/var/tmp/backups"))
     expect("PrivateTmp=", node.refusal("vault audit enable -path=temporary file file_path=/tmp/audit.log"))
     for command in (f"{SCHEDULE} path_prefix=/opt/vault/snapshots", "vault audit enable file file_path=/var/log/vault_audit.log"):
         assert "temporary" not in node.run(f"{command} 2>&1")
-    report("closed paths get their advice, and temporary ones a warning")
+    report("closed and temporary paths are refused with their advice")
 
 
 def journald(node: Machine) -> None:

@@ -72,6 +72,21 @@ fn a_directory_that_cannot_be_written_is_refused() {
 }
 
 #[test]
+fn a_directory_within_the_data_is_refused() {
+    let cluster = Cluster::start_ready(1);
+    let (data, link) = (cluster.nodes[0].data_dir(), cluster.folder.path().join("link"));
+    std::os::unix::fs::symlink(&data, &link).unwrap();
+    for directory in [data.clone(), data.join("raft/log"), link.join("new")] {
+        assert_contains_all(
+            &schedule(&cluster, &directory, 0).status_and_body(),
+            &["400", "outside the data directory"],
+        );
+    }
+    assert!(!data.join("new").exists());
+    schedule(&cluster, &data.with_extension("backup"), 0).ok();
+}
+
+#[test]
 fn a_failed_snapshot_is_tried_again_soon_and_at_once_after_a_change() {
     let cluster = Cluster::start_ready(1);
     let directory = cluster.folder.path().join("backup");

@@ -19,7 +19,7 @@ use crate::records::{
     self, CONFIGS, LOCAL, SCHEDULES_MAX, SECRETS, STATUSES, Schedule, Status, load_schedules, schedule_names,
 };
 use crate::retention::Destination;
-use crate::schedule::{check_directory, temporary_directory_warning};
+use crate::schedule::{check_directory, check_new_directory, temporary_directory_reason};
 use crate::scratch::{LoadProgress, ScratchSnapshot};
 use crate::self_check;
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
@@ -352,13 +352,16 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
         RestorePoint::end_timeline(context.txn);
     }
     if schedule.storage_kind() == LOCAL {
+        if before.is_none_or(|before| before.destination()[..3] != schedule.destination()[..3]) {
+            check_new_directory(core, &schedule).await?;
+        }
         check_directory(core, &schedule.path_prefix).await?;
     }
     let others = load_schedules(core, context.unsealed).await?;
     let is_twin = |other: &str, found: &Schedule| other != name && found.destination() == schedule.destination();
     let has_twin = others.iter().any(|(other, found, _)| is_twin(other, found) && found.tag.is_none());
     response.warnings.extend(memory_disk_warning(core, &schedule));
-    response.warnings.extend(temporary_directory_warning(core, &schedule).await);
+    response.warnings.extend(temporary_directory_reason(core, &schedule).await);
     if has_twin && schedule.tag.is_none() {
         schedule.tag = Some(new_tag(&core.runtime.entropy));
     }
@@ -517,7 +520,7 @@ fn status_to_json(schedule: &Schedule, status: Option<Status>) -> Map<String, Va
         Some(status) => json!({
             "last_snapshot_start": status.start.rfc3339(),
             "last_snapshot_end": status.end.map(UnixTime::rfc3339),
-            "last_snapshot_error": status.error,
+            "last_snapshot_error": status.failure().unwrap_or_default(),
             "last_snapshot_url": status.url,
             "last_snapshot_warning": status.warning,
             "foreign_snapshots": status.foreign.unwrap_or(0),
