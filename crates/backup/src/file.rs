@@ -46,6 +46,11 @@ pub(super) struct SnapshotFile {
     pub(super) seal: SealDigest,
 }
 
+/// Returns the free space with which [`write_snapshot`] can write this many bytes.
+pub(super) fn space_for_snapshot(bytes: u64, keep_free: u64) -> u64 {
+    keep_free.saturating_add(2 * DISK_RESERVE + LOOK_BYTES + bytes / LOOK_BYTES * LOOK_BYTES)
+}
+
 /// Writes and syncs the file. It leaves `keep_free` bytes on the disk, in addition to the space for the server's own
 /// data, which may be on the same disk.
 pub(super) async fn write_snapshot(
@@ -76,7 +81,7 @@ pub(super) async fn write_contents(
     while let Some(part) = parts.recv().await {
         if size >= look_at {
             look_at = size + LOOK_BYTES;
-            let needed = keep_free.saturating_add(2 * DISK_RESERVE + LOOK_BYTES);
+            let needed = space_for_snapshot(0, keep_free);
             if path.free_space().await.unwrap_or(u64::MAX) < needed {
                 let text = format!("{}: too little free space for a snapshot", path.parent().display());
                 return Err(Error::Unavailable(text));

@@ -69,6 +69,7 @@ impl Feature for Backups {
     }
 
     fn start(&self, core: &Core) {
+        undo::serve_cluster_port(core);
         let weak = core.downgrade();
         // The leader carries out the restores of all members.
         core.raft.set_restore_order_handler(Box::new(move |order| {

@@ -3,22 +3,32 @@
 //! those of failbacks stay until an operator deletes them. The files that Raft saves before a leader's snapshot expire too.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, join_all};
+use serde::{Deserialize, Serialize};
 
-use crate::file::write_snapshot;
+use crate::file::{space_for_snapshot, write_snapshot};
+use crate::save::open_checkpoint;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::disk::{DirEntry, FileOptions};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_core::Core;
 use holdfast_node::history::UNDO_TIME as LIFETIME;
+use holdfast_raft::MemberStatus;
+use holdfast_raft::join::{decode, encode};
 use holdfast_raft::state_machine::REPLACED_PREFIX;
+use holdfast_raft::transport::MessageKind;
 use holdfast_raft::undo::UndoReport;
 
 /// Time between two searches for expired files.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// Time that a node waits for the list of another member.
+const MEMBER_WAIT: Duration = Duration::from_secs(2);
 
 const LIST_ATTEMPTS: u32 = 5;
 
@@ -77,10 +87,67 @@ pub(crate) async fn save_before_failback(core: &Core, path: &Path) -> Result<()>
 pub(crate) async fn write_unfinished(core: &Core, restore_bytes: u64) -> Result<()> {
     let unfinished = core.raft.data_dir().join(UNFINISHED);
     plant!("restore-without-undo-file", return Ok(core.raft.disk().replace(&unfinished, "".into()).await?));
-    // So undo files take at most about half of the space, however often the cluster is restored.
-    let keep_free =
-        list_undo_files(core).await?.iter().fold(restore_bytes, |sum, (_, file)| sum.saturating_add(file.len));
-    write_whole(core, &unfinished, keep_free).await
+    write_whole(core, &unfinished, NodeFiles::read(core).await?.space_to_keep(restore_bytes)).await
+}
+
+/// The undo files of one node.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct NodeFiles {
+    /// Names, and sizes in bytes.
+    pub(crate) files: Vec<(String, u64)>,
+    free_bytes: u64,
+}
+
+impl NodeFiles {
+    async fn read(core: &Core) -> Result<NodeFiles> {
+        let files = list_undo_files(core).await?.into_iter().map(|(_, file)| (file.name, file.len)).collect();
+        Ok(NodeFiles { files, free_bytes: core.raft.disk().free_space(core.raft.data_dir()).await.unwrap_or(u64::MAX) })
+    }
+
+    /// So undo files take at most about half of the space, however often the cluster is restored.
+    fn space_to_keep(&self, restore_bytes: u64) -> u64 {
+        self.files.iter().fold(restore_bytes, |sum, (_, size)| sum.saturating_add(*size))
+    }
+}
+
+pub(crate) fn serve_cluster_port(core: &Core) {
+    let weak = core.downgrade();
+    core.raft.transport().register(
+        MessageKind::UndoFiles,
+        Arc::new(move |_, _| {
+            let core = weak.upgrade();
+            Box::pin(async move {
+                let files = NodeFiles::read(&core.ok_or("the node is stopping")?).await;
+                files.map(|files| encode(&files)).map_err(|error| error.to_string())
+            })
+        }),
+    );
+}
+
+/// Returns the `node_id` and the files of each chosen member; `None` for one that does not answer.
+pub(crate) async fn ask_members(core: &Core, is_chosen: fn(&MemberStatus) -> bool) -> Vec<(String, Option<NodeFiles>)> {
+    let ask = |member: MemberStatus| async move {
+        let files = match member.incarnation == core.raft.identity().incarnation() {
+            true => NodeFiles::read(core).await.ok(),
+            false => {
+                let call =
+                    core.raft.transport().call(member.incarnation, MessageKind::UndoFiles, Bytes::new(), MEMBER_WAIT);
+                call.await.ok().and_then(|answer| decode(&answer).ok())
+            }
+        };
+        (member.label, files)
+    };
+    join_all(core.raft.members().into_iter().filter(is_chosen).map(ask)).await
+}
+
+/// Returns why the leader could not save the present state before a restore of this size, if that is known.
+pub(crate) async fn find_obstacle(core: &Core, restore_bytes: u64) -> Option<String> {
+    let (node, files) = ask_members(core, |member| member.leader).await.pop()?;
+    let (files, state) = (files?, open_checkpoint(core).await.ok()?.state_size().await.ok()?);
+    // The leader also stores the file to restore.
+    let needed = space_for_snapshot(state.bytes, files.space_to_keep(restore_bytes)).saturating_add(restore_bytes);
+    let missing = needed.checked_sub(files.free_bytes).filter(|missing| *missing > 0)?;
+    Some(format!("{node} lacks {} MiB of free space for the undo file", missing.div_ceil(1 << 20)))
 }
 
 async fn write_whole(core: &Core, unfinished: &Path, keep_free: u64) -> Result<()> {
@@ -127,7 +194,7 @@ async fn delete_expired_files(core: &Core, now: UnixTime) -> Result<()> {
 }
 
 /// Returns the undo files with their times, including the kept ones. A file that an operator has renamed is not among them.
-pub(crate) async fn list_undo_files(core: &Core) -> Result<Vec<(UnixTime, DirEntry)>> {
+async fn list_undo_files(core: &Core) -> Result<Vec<(UnixTime, DirEntry)>> {
     list_files(core, "undo-").await
 }
 

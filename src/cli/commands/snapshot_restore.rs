@@ -30,6 +30,9 @@ pub(crate) struct Restore {
     /// Accept the snapshot of another cluster. If it has other unseal keys, those are needed afterwards.
     #[arg(long)]
     force: bool,
+    /// For emergencies: restore even if the server cannot save the present data. That data is then lost.
+    #[arg(long)]
+    without_undo_file: bool,
     /// Only print what would change.
     #[arg(long)]
     dry_run: bool,
@@ -66,6 +69,9 @@ impl Restore {
         let name = if self.force { "snapshot-force" } else { "snapshot" };
         let mut request = ApiRequest::new(http::Method::POST, format!("sys/storage/raft/{name}"));
         request = request.query(if self.dry_run { "dry_run" } else { "report" }, "true");
+        if self.without_undo_file {
+            request = request.query("without_undo_file", "true");
+        }
         context.check_dry_run(&client, &request)?;
         let failed = |error: &dyn std::fmt::Display| Failure::server(format!("Error installing the snapshot: {error}"));
         let answer = upload_file(&client, request, file, self.activity()).await;
@@ -82,7 +88,10 @@ impl Restore {
     async fn restore_loaded(&self, context: &Context, client: &Client, id: &str) -> Outcome {
         // A second attempt would not find the snapshot, and so hide the outcome of the first.
         let client = active_client(client).await?.with(|config| (config.timeout, config.max_retries) = (TIMEOUT, 0));
-        let body = json!({ "snapshot_id": id, "force": self.force, "dry_run": self.dry_run });
+        let mut body = json!({ "snapshot_id": id, "force": self.force, "dry_run": self.dry_run });
+        if self.without_undo_file {
+            body["without_undo_file"] = true.into();
+        }
         let request = ApiRequest::post("sys/storage/raft/history/restore", body);
         let answer = progress::with_spinner(self.activity(), context.send(&client, request)).await;
         let answer = answer.map_err(|failure| failure.context("Error restoring the snapshot"));

@@ -449,7 +449,8 @@ pub(super) const OPERATOR: &[CommandHelp] = &[
         "operator raft snapshot restore",
         "Replaces all data by that of a snapshot, including revoked tokens, leases, keys, schedules and audit devices. It \
          first saves the present data in an undo file. That file stays for seven days, or until you delete it if it has \
-         the only copy of a key. With -at or -undo (preview), the token needs sudo.",
+         the only copy of a key. If the server cannot save it, the restore needs -without-undo-file. With -at or -undo \
+         (preview), the token needs sudo.",
         &[
             ("See what would change", "operator raft snapshot restore -dry-run backup.snap"),
             ("Restore", "operator raft snapshot restore backup.snap"),

@@ -87,21 +87,35 @@ fn the_data_before_two_restores_is_offered_and_returns() {
 }
 
 #[test]
-fn a_restore_that_cannot_save_a_key_needs_force() {
-    let cluster = Cluster::start_ready(1);
-    run(&cluster, 0, "secrets enable transit");
+fn a_restore_that_cannot_save_its_undo_file_needs_its_own_flag() {
+    let cluster = Cluster::start_ready(3);
+    let (leader, standby) = (cluster.active_index(), cluster.standby_index());
+    run(&cluster, leader, "secrets enable transit");
     let snapshot = save_snapshot(&cluster);
-    // The free space must be as large as all undo files. This file is sparse.
-    let earlier = restore(&cluster, 0, "", &snapshot).1;
-    std::fs::File::options().write(true).open(earlier).and_then(|file| file.set_len(1 << 43)).expect("a file");
     let command = |flag| format!("{RESTORE} {flag}{}", snapshot.display());
-    assert_contains_all(&run(&cluster, 0, &command("")), &["could not save the replaced data"]);
+    assert!(!run(&cluster, standby, &command("-dry-run ")).contains("would be refused"));
+    // The free space must be as large as all undo files. This file is sparse.
+    let earlier = restore(&cluster, leader, "", &snapshot).1;
+    std::fs::File::options().write(true).open(&earlier).and_then(|file| file.set_len(1 << 43)).expect("a file");
+    let lack = format!("would be refused, because {} lacks", cluster.nodes[leader].name);
+    assert_contains_all(&run(&cluster, standby, &command("-dry-run ")), &[&lack]);
 
-    run(&cluster, 0, "write -f transit/keys/only");
-    let (code, refusal) = cluster.run_own_cli(0, &command(""));
-    assert!(code != Some(0) && refusal.contains("nothing was changed"), "{refusal}");
-    assert_eq!(run(&cluster, 0, "read -field=latest_version transit/keys/only"), "1");
-    assert_contains_all(&run(&cluster, 0, &command("-force ")), &["could not save", "transit/keys/only"]);
+    assert!(cluster.put(leader, "app", "present"));
+    for flag in ["", "-force "] {
+        let (code, refusal) = cluster.run_own_cli(standby, &command(flag));
+        assert_ne!(code, Some(0), "{refusal}");
+        assert_contains_all(&refusal, &["nothing was changed", "-without-undo-file"]);
+    }
+    assert_eq!(cluster.read(leader, "app").as_deref(), Some("present"));
+    run(&cluster, leader, "write -f transit/keys/only");
+    let said = run(&cluster, standby, &command("-without-undo-file "));
+    assert_contains_all(&said, &["could not save", "transit/keys/only"]);
+
+    cluster.active().http("PUT", "sys/step-down", &cluster.root, &json!({})).ok();
+    poll_until("another active node", 30, || (cluster.active_index() != leader).then_some(()));
+    let history = cluster.active().get("sys/storage/raft/history", &cluster.root).ok()["data"].take();
+    let name = earlier.file_name().and_then(|name| name.to_str()).expect("a name");
+    assert_eq!(history["undo_nodes"], json!({ name: cluster.nodes[leader].name }));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value, json};
 
-use super::raft_snapshot::{REPORT, report};
+use super::raft_snapshot::{REPORT, WITHOUT_UNDO_FILE, report};
 use super::snapshot_load::{FORCE, STATUS, begin_load};
 use crate::loaded::{self, LoadSource, LoadedSnapshot};
 use crate::log_archive::inventory::RestoreTarget;
@@ -35,8 +35,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "entries",
             FieldKind::Any,
             "Each has `id`, `cluster_id`, `cause` and `time`; a restore also `data_time`, `undo_file` and `is_undo`.",
-        ), Field::new("undo_files", FieldKind::List, "The active node's undo files that expire, also those of forgotten events."),
-        Field::new("kept_undo_files", FieldKind::List, "Its undo files that stay until an operator deletes them.")])],
+        ), Field::new("undo_files", FieldKind::List, "The undo files that expire, also those of forgotten events."),
+        Field::new("kept_undo_files", FieldKind::List, "The undo files that stay until an operator deletes them."),
+        Field::new("undo_nodes", FieldKind::Any, "For each of these files, the node that has it.")])],
     },
     Endpoint {
         path: "storage/raft/history/load",
@@ -53,7 +54,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Restore of the loaded snapshot.",
         fields: &[
             Field::new("snapshot_id", FieldKind::Text, "Id of the loaded snapshot.").required(),
-Field::new("dry_run", FieldKind::Flag, "Whether to return only what the restore would change."),
+            Field::new("dry_run", FieldKind::Flag, "Whether to return only what the restore would change."),
+            WITHOUT_UNDO_FILE,
             FORCE,
         ],
         verbs: &[update("Saves the present data in an undo file, and replaces the whole state.", serve!(restore)).journaled()
@@ -66,8 +68,14 @@ Field::new("dry_run", FieldKind::Flag, "Whether to return only what the restore 
 type Fill = BoxFuture<'static, Result<ScratchSnapshot>>;
 
 async fn read_history(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
-    let names = undo::list_undo_files(core).await?.into_iter().map(|(_, file)| file.name);
-    let (kept, expiring): (Vec<String>, Vec<String>) = names.partition(|name| undo::is_kept(name));
+    let (mut nodes, mut silent) = (std::collections::BTreeMap::new(), Vec::new());
+    for (node, found) in undo::ask_members(core, |_| true).await {
+        match found {
+            Some(found) => nodes.extend(found.files.into_iter().map(|(name, _)| (name, node.clone()))),
+            None => silent.push(node),
+        }
+    }
+    let (kept, expiring): (Vec<String>, Vec<String>) = nodes.keys().cloned().partition(|name| undo::is_kept(name));
     let to_json = |entry: &Entry| {
         let Entry { id, cluster_id, undo_file, is_undo, .. } = entry;
         let kept_file = undo_file.as_deref().map(undo::kept_name).filter(|name| kept.contains(name));
@@ -78,7 +86,10 @@ async fn read_history(core: &Core, _: &mut EndpointContext<'_>) -> Result<Respon
         })
     };
     let entries: Vec<Value> = core.node.history().await?.entries.iter().map(to_json).collect();
-    Ok(Response::data(json!({ "entries": entries, "undo_files": expiring, "kept_undo_files": kept })))
+    let data = json!({ "entries": entries, "undo_files": expiring, "kept_undo_files": kept, "undo_nodes": nodes });
+    let mut response = Response::data(data);
+    response.warnings.extend(silent.iter().map(|node| format!("{node} did not list its undo files")));
+    Ok(response)
 }
 
 async fn load(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -145,6 +156,8 @@ async fn find_backup(core: &Core, target: RestoreTarget, progress: &LoadProgress
 async fn restore(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let flag = |name| context.request.flag(name).map(Option::unwrap_or_default);
     let (is_dry_run, force) = (flag("dry_run")?, flag(FORCE.name)?);
+    let options =
+        RestoreOptions { is_dry_run, needs_undo_file: !flag(WITHOUT_UNDO_FILE.name)?, ..RestoreOptions::default() };
     let id = context.request.required_text("snapshot_id")?;
     if force {
         let (data, wrap_ttl) = (&Map::new(), context.request.wrap_ttl);
@@ -156,12 +169,17 @@ async fn restore(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
     let (core, loaded) = (core.clone(), loaded::find(core, &id)?);
     // A restore must not run again, and a client that leaves must not end it half-way.
     context.txn.raw_txn().retain_reads(|_| false);
-    let task = tokio::spawn(async move { restore_loaded(&core, &loaded, is_dry_run, force).await });
+    let task = tokio::spawn(async move { restore_loaded(&core, &loaded, options, force).await });
     task.await.map_err(|_| Error::Unknown("the restore ended with a panic".into()))?
 }
 
 /// A loaded snapshot has the keys of this cluster, so the nodes stay unsealed.
-async fn restore_loaded(core: &Core, loaded: &LoadedSnapshot, is_dry_run: bool, force: bool) -> Result<Response> {
+async fn restore_loaded(
+    core: &Core,
+    loaded: &LoadedSnapshot,
+    options: RestoreOptions,
+    force: bool,
+) -> Result<Response> {
     let contents = loaded.contents()?;
     check_version(core, &contents.meta)?;
     let origin = contents.origin().await?;
@@ -169,14 +187,7 @@ async fn restore_loaded(core: &Core, loaded: &LoadedSnapshot, is_dry_run: bool, 
     if !force && !core.node.is_related_to(&origin).await? {
         return Err(unrelated_error(core, &origin));
     }
-    let options = RestoreOptions {
-        is_dry_run,
-        may_lose_keys: false,
-        needs_undo_file: true,
-        is_undo: loaded.source.undo_file.is_some(),
-        foreign: false,
-        epoch: Some(loaded.epoch),
-    };
+    let options = RestoreOptions { is_undo: loaded.source.undo_file.is_some(), epoch: Some(loaded.epoch), ..options };
     let result = replace(core, contents.write_file(core).await?, options).await?;
     Ok(report(&contents.meta.id, &origin, false, result))
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::receive::{ReceivedSnapshot, check_version, receive_archive, unrelated_error};
-use crate::restore::{RestoreOptions, RestoreResult, replace};
+use crate::restore::{RestoreOptions, RestoreResult, UNDO_REMEDY, replace};
 use crate::save::save_archive;
 use crate::undo;
 use holdfast_backend::logical::route::{Field, FieldKind};
@@ -15,9 +15,16 @@ use holdfast_core::api::endpoint::{Endpoint, EndpointContext, read, serve, updat
 use holdfast_node::history::BackupOrigin;
 use holdfast_raft::undo::UndoReport;
 
+pub(super) const WITHOUT_UNDO_FILE: Field = Field::new(
+    "without_undo_file",
+    FieldKind::Flag,
+    "For emergencies: whether to restore even if the present data cannot be saved. It is then lost.",
+);
+
 const OPTIONS: &[Field] = &[
     Field::new("dry_run", FieldKind::Flag, "In the query: whether to return only what a restore would change."),
     Field::new("report", FieldKind::Flag, "In the query: whether a restore returns its result instead of status 204."),
+    WITHOUT_UNDO_FILE,
 ];
 
 pub(super) const REPORT: &[Field] = &[
@@ -59,16 +66,6 @@ const AUDIT_WARNING: &str = "if none of the backup's audit devices works any mor
 
 /// Maximum number of lost keys that a warning names.
 const WARNING_KEYS_MAX: usize = 10;
-
-/// The objects on which other systems rely.
-const OUTSIDE_KINDS: &[ObjectKind] = &[
-    ObjectKind::Leases,
-    ObjectKind::RotatedPasswords,
-    ObjectKind::KeyVersions,
-    ObjectKind::DefaultIssuers,
-    ObjectKind::Schedules,
-    ObjectKind::AuditDevices,
-];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -114,6 +111,7 @@ async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) ->
     let upload = upload.ok_or_else(|| Error::invalid("the body must be an archive"))?;
     let is_set = |name| context.request.flag(name).map(|flag| flag.unwrap_or(false));
     let (is_dry_run, wants_report) = (is_set("dry_run")?, is_set("report")?);
+    let needs_undo_file = !is_set(WITHOUT_UNDO_FILE.name)?;
     let received = receive_archive(core, upload).await?;
     let (origin, id) = (received.origin.clone(), received.meta.id.clone());
     let foreign = match check_origin(core, context, &received, force).await {
@@ -123,7 +121,7 @@ async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) ->
             return Err(error);
         }
     };
-    let options = RestoreOptions { is_dry_run, may_lose_keys: force, foreign, ..RestoreOptions::default() };
+    let options = RestoreOptions { is_dry_run, needs_undo_file, foreign, ..RestoreOptions::default() };
     let result = replace(core, received, options).await?;
     Ok(if is_dry_run || wants_report { report(&id, &origin, foreign, result) } else { Response::empty() })
 }
@@ -168,16 +166,18 @@ pub(super) fn report(id: &str, origin: &BackupOrigin, seals: bool, result: Resto
     let mut data = json!({ "id": id, "index": index, "cluster_id": cluster_id, "time": time, "seals": seals });
     let (mut warnings, mut lost_keys) = (vec![REPLACEMENT_WARNING.to_string()], Vec::new());
     if let Some(changes) = result.changes {
-        warnings.extend(changes.objects.summary(OUTSIDE_KINDS).map(|text| format!("it rewinds {text}")));
-        warnings.extend(changes.objects.summary(&[ObjectKind::AuditDevices]).map(|_| AUDIT_WARNING.into()));
-        lost_keys = changes.objects.lost_keys();
-        (data["changes"], data["objects"]) = (changes.key_counts, changes.objects.to_json());
+        warnings.extend(changes.rewound.map(|text| format!("it rewinds {text}")));
+        warnings.extend(changes.changes_audit_devices.then(|| AUDIT_WARNING.into()));
+        (data["changes"], data["objects"], lost_keys) = (changes.key_counts, changes.objects, changes.lost_keys);
         data["lost_keys"] = json!(lost_keys);
     }
     if seals {
         warnings.push("from now on, only the unseal keys or the KMS key of the snapshot open this cluster".into());
     }
     warnings.extend(undo_warning(result.undo.as_ref(), &lost_keys));
+    warnings.extend(
+        result.undo_obstacle.map(|reason| format!("the restore would be refused, because {reason}. {UNDO_REMEDY}")),
+    );
     match result.undo {
         Some(UndoReport { node, file: Ok(path) }) => {
             data["undo_file_kept"] = undo::is_kept(&path).into();
@@ -197,7 +197,7 @@ fn undo_warning(report: Option<&UndoReport>, lost_keys: &[String]) -> Option<Str
     match report {
         None => keys.map(|keys| format!("the undo file would stay until you delete it, because it would have {keys}")),
         Some(UndoReport { node, file: Ok(path) }) => undo::is_kept(path).then(|| {
-            // The comparison has failed, or the leader has seen a later key.
+            // The comparison has failed.
             let reason = keys.map_or("may have the only copy of some keys".into(), |keys| format!("has {keys}"));
             format!(
                 "the undo file {path} on {node} stays until you delete it, because it {reason}. When nothing needs them \

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::differences::{Comparison, Differences};
+use super::differences::Comparison;
+use super::objects::ObjectKind;
 use crate::log_archive::point;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::ArchiveError;
@@ -23,10 +25,40 @@ use holdfast_raft::state::Pair;
 /// Bytes of one read.
 const PIECE: usize = 1 << 20;
 
-pub(crate) struct Changes {
+/// Maximum size of a [`ChangeReport`] in a message between members.
+const MESSAGE_BYTES: usize = 8 << 20;
+
+/// The objects on which other systems rely.
+const OUTSIDE_KINDS: &[ObjectKind] = &[
+    ObjectKind::Leases,
+    ObjectKind::RotatedPasswords,
+    ObjectKind::KeyVersions,
+    ObjectKind::DefaultIssuers,
+    ObjectKind::Schedules,
+    ObjectKind::AuditDevices,
+];
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ChangeReport {
     /// The [`ChangeCounts`] of each kind of record and each mount.
     pub(crate) key_counts: Value,
-    pub(crate) objects: Differences,
+    pub(crate) objects: Value,
+    pub(crate) lost_keys: Vec<String>,
+    /// A summary of the changed objects on which other systems rely.
+    pub(crate) rewound: Option<String>,
+    pub(crate) changes_audit_devices: bool,
+}
+
+impl ChangeReport {
+    /// Leaves out the long lists if the message would be too large.
+    pub(super) fn into_message(self) -> Vec<u8> {
+        let encode = |report: &ChangeReport| serde_json::to_vec(report).expect("plain fields always encode");
+        match encode(&self) {
+            whole if whole.len() <= MESSAGE_BYTES => whole,
+            _ => encode(&ChangeReport { key_counts: Value::Null, objects: Value::Null, ..self }),
+        }
+    }
 }
 
 /// Numbers of keys that the restore would change, of one kind or mount.
@@ -99,7 +131,7 @@ pub(crate) async fn find_changes(
     unsealed: &UnsealedKeys,
     file: &StagedFile,
     foreign: bool,
-) -> Result<Changes> {
+) -> Result<ChangeReport> {
     let checkpoint = core.raft.checkpoint_now().await.map_err(Error::Unavailable)?;
     let contents = CheckpointReader::open(&core.runtime.offload, checkpoint).await?;
     let mut now = StateReader { contents, page: Vec::new().into_iter(), from: Some(Vec::new()) };
@@ -139,7 +171,14 @@ pub(crate) async fn find_changes(
     let shown = changes.map(|((namespace, group), ChangeCounts { restored: back, changed, removed: gone })| {
         json!({ "name": group_name(&comparison, namespace, &group), "back": back, "changed": changed, "gone": gone })
     });
-    Ok(Changes { key_counts: Value::Array(shown.collect()), objects: comparison.differences })
+    let differences = &comparison.differences;
+    Ok(ChangeReport {
+        key_counts: Value::Array(shown.collect()),
+        objects: differences.to_json(),
+        lost_keys: differences.lost_keys(),
+        rewound: differences.summary(OUTSIDE_KINDS),
+        changes_audit_devices: differences.summary(&[ObjectKind::AuditDevices]).is_some(),
+    })
 }
 
 fn group_name(comparison: &Comparison, namespace: NamespaceId, group: &[u8]) -> String {

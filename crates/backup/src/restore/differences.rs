@@ -153,10 +153,6 @@ impl Differences {
         format!("{}{name}", self.namespaces.get(namespace).map_or("", String::as_str))
     }
 
-    pub(crate) fn loses_keys(&self) -> bool {
-        !self.lost_keys.is_empty()
-    }
-
     pub(crate) fn lost_keys(&self) -> Vec<String> {
         self.lost_keys.iter().map(|name| self.full_name(name)).collect()
     }
@@ -207,6 +203,6 @@ mod tests {
         assert_eq!(row["names"].as_array().map(Vec::len), Some(NAMES_MAX));
         let summary = differences.summary(&[ObjectKind::Secrets]).unwrap();
         assert!(summary.starts_with("secrets (1007: secret/0000, ") && summary.ends_with("secret/0004, ...)"));
-        assert!(!differences.loses_keys());
+        assert!(differences.lost_keys.is_empty());
     }
 }

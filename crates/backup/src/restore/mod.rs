@@ -9,13 +9,13 @@
 
 mod changes;
 mod differences;
-pub(crate) mod objects;
+mod objects;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
 use serde::{Deserialize, Serialize};
 
-use self::changes::{Changes, find_changes};
+use self::changes::{ChangeReport, find_changes};
 use crate::log_archive::flush::flush_before_restore;
 use crate::receive::{ReceivedSnapshot, describe_origin};
 use crate::undo;
@@ -28,20 +28,22 @@ use holdfast_raft::restore::RestoreOrder;
 use holdfast_raft::staged::StagedFile;
 use holdfast_raft::undo::UndoReport;
 
+pub(crate) const UNDO_REMEDY: &str = "Free some space there. In an emergency, give up the present data with \
+    `holdfast operator raft snapshot restore -without-undo-file`, or with without_undo_file=true in the API";
+
 pub(crate) struct RestoreResult {
     /// `None` after a dry run.
     pub(crate) undo: Option<UndoReport>,
     /// The difference from the present state; `None` if the comparison has failed.
-    pub(crate) changes: Option<Changes>,
+    pub(crate) changes: Option<ChangeReport>,
+    /// After a dry run: why the leader could not save an undo file.
+    pub(crate) undo_obstacle: Option<String>,
 }
 
 /// The settings of a restore.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct RestoreOptions {
     pub(crate) is_dry_run: bool,
-    /// Whether the restore may go on without an undo file, although it removes the only copy of a key.
-    #[serde(skip)]
-    pub(crate) may_lose_keys: bool,
     /// Whether the restore is refused if its undo file cannot be saved.
     pub(crate) needs_undo_file: bool,
     /// Whether the backup is an undo file.
@@ -58,7 +60,7 @@ enum Order {
     Replace { options: RestoreOptions, undo_file: String },
 }
 
-/// The leader's answer to an [`Order`].
+/// The leader's answer to an [`Order`]. A [`ChangeReport`] follows it as JSON, which release 0.5.0 ignores and does not send.
 #[derive(Serialize, Deserialize)]
 struct OrderResult {
     undo: Option<UndoReport>,
@@ -67,16 +69,13 @@ struct OrderResult {
 }
 
 /// Replaces all records by those of the backup.
-pub(crate) async fn replace(
-    core: &Core,
-    received: ReceivedSnapshot,
-    mut options: RestoreOptions,
-) -> Result<RestoreResult> {
+pub(crate) async fn replace(core: &Core, received: ReceivedSnapshot, options: RestoreOptions) -> Result<RestoreResult> {
     if options.is_dry_run {
         let file = received.stage(None).await?;
         let changes = compare(core, &file, options.foreign).await;
         core.raft.discard(&file).await;
-        return Ok(RestoreResult { undo: None, changes: Some(changes?) });
+        let undo_obstacle = undo::find_obstacle(core, file.len).await;
+        return Ok(RestoreResult { undo: None, changes: Some(changes?), undo_obstacle });
     }
     let now = core.runtime.clock.now();
     let what = describe_origin(&received.origin, now);
@@ -93,18 +92,15 @@ pub(crate) async fn replace(
     };
     let history = history_after(core, &received.origin, entry).await;
     let file = received.stage(Some(&history)).await?;
-    let (undo_file, changes) = choose_undo_file(core, &file, options.foreign, undo_file).await;
-    let loses_keys = changes.as_ref().is_some_and(|changes| changes.objects.loses_keys());
-    options.needs_undo_file |= loses_keys && !options.may_lose_keys;
     flush_before_restore(core).await;
     let answer = core.raft.send_restore_order(file, encode(&Order::Replace { options, undo_file })).await?;
-    let OrderResult { undo, .. } =
-        decode(&answer).map_err(|error| Error::Unknown(format!("a malformed answer of the leader: {error}")))?;
+    let (OrderResult { undo, .. }, rest) = postcard::take_from_bytes(&answer)
+        .map_err(|error| Error::Unknown(format!("a malformed answer of the leader: {error}")))?;
     // If the snapshot has other unseal keys, this node must be sealed before the client gets the response.
     if let Err(error) = core.node.refresh_keys().await {
         tracing::warn!(%error, "could not check the unseal keys after a restore; the next request checks them again");
     }
-    Ok(RestoreResult { undo, changes })
+    Ok(RestoreResult { undo, changes: serde_json::from_slice(rest).ok(), undo_obstacle: None })
 }
 
 /// Carries out the order of any member, on the leader.
@@ -117,11 +113,12 @@ pub(crate) async fn handle_order(
         Ok((save_undo_file(core, &file, options, undo_file).await?, core.node.latest_rotations().await))
     });
     match core.raft.restore_prepared(file, options.foreign, prepare).await {
-        Ok((undo, rotations)) => {
+        Ok(((undo, changes), rotations)) => {
             if !options.foreign {
                 Box::pin(core.node.mark_rewound_passwords(&rotations)).await;
             }
-            Ok(encode(&OrderResult { undo: Some(undo), merge: None }))
+            let result = encode(&OrderResult { undo: Some(undo), merge: None });
+            Ok([&result[..], &changes.map(ChangeReport::into_message).unwrap_or_default()].concat().into())
         }
         Err(Error::Unknown(reason)) => Err(ProposeError::Unknown(reason)),
         Err(Error::Unavailable(reason)) => Err(ProposeError::Refused(reason)),
@@ -139,38 +136,32 @@ async fn history_after(core: &Core, origin: &BackupOrigin, entry: Entry) -> Hist
     origin.continued_by(entry, &stored.unwrap_or_default().0)
 }
 
-/// Runs while writes are paused. So only this comparison sees every key that the restore removes.
-async fn save_undo_file(core: &Core, file: &StagedFile, options: RestoreOptions, name: String) -> Result<UndoReport> {
+/// Runs while writes are paused, so the comparison sees every key that the restore removes.
+async fn save_undo_file(
+    core: &Core,
+    file: &StagedFile,
+    options: RestoreOptions,
+    name: String,
+) -> Result<(UndoReport, Option<ChangeReport>)> {
     if options.epoch.is_some_and(|epoch| epoch != core.raft.state().epoch()) {
         return Err(Error::Unavailable("another restore finished first".into()));
     }
     let saving: BoxFuture<'_, _> = Box::pin(undo::write_unfinished(core, file.len));
-    let naming =
-        async { if undo::is_kept(&name) { name } else { choose_undo_file(core, file, options.foreign, name).await.0 } };
-    let (saved, name) = join(saving, naming).await;
-    match undo::publish(core, saved, &name).await {
+    let (saved, changes) = join(saving, compare(core, file, options.foreign)).await;
+    // The restore may be the remedy for a state that cannot be read.
+    let changes = changes.inspect_err(|error| {
+        tracing::warn!(%error, "could not compare the snapshot with the present data, so the undo file will not expire");
+    });
+    let has_all_keys = changes.as_ref().is_ok_and(|changes| changes.lost_keys.is_empty());
+    match undo::publish(core, saved, &if has_all_keys { name } else { undo::kept_name(&name) }).await {
         UndoReport { node, file: Err(reason) } if options.needs_undo_file => Err(Error::Unavailable(format!(
-            "nothing was changed, because {node} could not save the present data: {reason}. Free some space there. Only \
-             the restore of a file with -force goes on without an undo file, and loses the keys that its dry run lists"
+            "nothing was changed, because {node} could not save the present data: {reason}. {UNDO_REMEDY}"
         ))),
-        report => Ok(report),
+        report => Ok((report, changes.ok())),
     }
 }
 
-/// Returns the name of the undo file, and the changes. The file is kept unless the backup is known to have all keys.
-async fn choose_undo_file(core: &Core, file: &StagedFile, foreign: bool, name: String) -> (String, Option<Changes>) {
-    match compare(core, file, foreign).await {
-        Ok(changes) if !changes.objects.loses_keys() => (name, Some(changes)),
-        Ok(changes) => (undo::kept_name(&name), Some(changes)),
-        // The restore may be the remedy for a state that cannot be read.
-        Err(error) => {
-            tracing::warn!(%error, "could not compare the snapshot with the present data; restoring it, and keeping the undo file");
-            (undo::kept_name(&name), None)
-        }
-    }
-}
-
-async fn compare(core: &Core, file: &StagedFile, foreign: bool) -> Result<Changes> {
+async fn compare(core: &Core, file: &StagedFile, foreign: bool) -> Result<ChangeReport> {
     Box::pin(find_changes(core, &core.node.require_unsealed().await?, file, foreign)).await
 }
 

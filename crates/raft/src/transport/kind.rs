@@ -67,6 +67,8 @@ messages! {
     Restore = 50,
     /// Exchanges the ids of restored copies that the cluster has not recorded.
     Copies = 51,
+    /// Asks for the receiver's undo files and its free disk space.
+    UndoFiles = 55,
     /// Requests between two sites.
     Replicate = 60,
     /// Asks a member what it has seen of the other sites, and may tell it of a later reign.
