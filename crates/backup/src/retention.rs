@@ -290,6 +290,13 @@ impl<'a> Destination<'a> {
         Ok(!self.split_by_owner(&inventory, &ledger).await.0.is_empty())
     }
 
+    /// Returns the times in the names of the foreign snapshots.
+    pub(super) async fn foreign_times(&self) -> Result<Vec<UnixTime>> {
+        let inventory = self.list().await?;
+        let ledger = self.load_ledger(&mut self.core.state.begin_in(self.unsealed, NamespaceId::ROOT)).await?;
+        Ok(self.split_by_owner(&inventory, &ledger).await.1.iter().filter_map(|name| parse_name_time(name)).collect())
+    }
+
     /// Returns the time and the name of the newest snapshot of this cluster that is not after `time`.
     pub(crate) async fn find_snapshot_before(&self, time: UnixTime) -> Result<Option<(UnixTime, String)>> {
         let mut inventory = self.list().await?;

@@ -42,11 +42,13 @@ fn the_store_decides_what_a_name_is_and_a_refusal_says_what_was_found() {
 }
 
 /// Starts a node that stores a snapshot each second, and keeps three. Returns their directory too.
-fn start_with_schedule() -> (Cluster, PathBuf) {
+fn start_with_schedule(archive_interval: &str) -> (Cluster, PathBuf) {
     let cluster = Cluster::start_ready(1);
     let folder = cluster.folder.path().join("backup");
-    let schedule =
-        json!({ "interval": "1s", "retain": 3, "storage_type": "local", "local_max_space": 0, "path_prefix": folder });
+    let schedule = json!({
+        "interval": "1s", "retain": 3, "archive_interval": archive_interval,
+        "storage_type": "local", "local_max_space": 0, "path_prefix": folder,
+    });
     post(&cluster, "sys/storage/raft/snapshot-auto/config/log", &schedule).ok();
     (cluster, folder)
 }
@@ -65,7 +67,7 @@ fn write_and_stop(cluster: &mut Cluster, folder: &Path, value: &str, count: usiz
 
 fn snapshots_in(folder: &Path) -> Vec<PathBuf> {
     let mut files = crate::support::node::list_tree(folder);
-    files.retain(|path| path.extension().is_some_and(|ending| ending == "snap"));
+    files.retain(|path| path.parent() == Some(folder) && path.extension().is_some_and(|ending| ending == "snap"));
     files.sort();
     files
 }
@@ -81,27 +83,31 @@ fn assert_refused(cluster: &mut Cluster, argument: &str, words: &[&str]) {
 
 #[test]
 fn a_clone_keeps_the_snapshots_of_its_original_and_latest_asks() {
-    let (mut cluster, folder) = start_with_schedule();
+    let (mut cluster, folder) = start_with_schedule("1s");
     write_and_stop(&mut cluster, &folder, "shared", 1);
     let (data, image) = (cluster.nodes[0].data_dir(), cluster.folder.path().join("image"));
     assert!(std::process::Command::new("cp").arg("-a").args([&data, &image]).status().expect("cp").success());
     cluster.nodes[0].start();
     cluster.unseal_all();
     let original = write_and_stop(&mut cluster, &folder, "original", 1);
+    let mut segments = crate::support::node::list_tree(&folder);
+    segments.retain(|path| path.extension().is_some_and(|ending| ending == "seg"));
+    let segment = segments.into_iter().max_by_key(|path| path.file_name().map(ToOwned::to_owned)).expect("a segment");
 
     move_data_aside(&mut cluster.nodes[0]);
     std::fs::rename(image, data).expect("the image");
     cluster.nodes[0].start();
     cluster.unseal_all();
-    let clone = write_and_stop(&mut cluster, &folder, "clone", 4);
-    assert!(original.exists() && cluster.nodes[0].log().contains("has not recorded"));
+    let clone = write_and_stop(&mut cluster, &folder, "clone", 7);
+    assert!(original.exists() && segment.exists() && cluster.nodes[0].log().contains("has not recorded"));
+    std::fs::remove_dir_all(folder.join("archive")).expect("an archive");
     let [original, clone] = [original, clone].map(|path| format!("-restore={} ", path.display()));
     assert_refused(&mut cluster, &format!("{}@latest", folder.display()), &["may be a clone", &original, &clone]);
 }
 
 #[test]
 fn a_cut_snapshot_is_named_with_the_url_of_the_one_before() {
-    let (mut cluster, folder) = start_with_schedule();
+    let (mut cluster, folder) = start_with_schedule("0");
     let newest = write_and_stop(&mut cluster, &folder, &"saved".repeat(20_000), 2);
     let file = std::fs::File::options().write(true).open(&newest).expect("a file");
     file.set_len(file.metadata().expect("a size").len() * 4 / 5).expect("a shorter file");

@@ -415,6 +415,24 @@ impl Inventory {
         expired.retain(|(timeline, _)| !protected.contains(timeline));
     }
 
+    pub(super) fn has_other_timeline(&self, current: &str) -> bool {
+        self.timelines.keys().any(|timeline| timeline != current)
+    }
+
+    /// Removes from expired files those of each timeline but `current` that was written at the time of a foreign snapshot.
+    /// A clone of a disk has the same folder, so its own log does not show who has written a timeline.
+    pub(super) fn keep_foreign(&self, expired: &mut Vec<(String, FileName)>, current: &str, foreign: &[UnixTime]) {
+        let is_foreign = |files: &Timeline| {
+            let times = files.segments.keys().map(|one| one.until).chain(files.snapshots.keys().map(|one| one.time));
+            let times = times.filter(|time| time.0 > 0);
+            let span = times.clone().min().zip(times.max());
+            span.is_some_and(|(first, last)| foreign.iter().any(|time| (first..=last).contains(time)))
+        };
+        let timelines = self.timelines.iter().filter(|(name, files)| *name != current && is_foreign(files));
+        let kept: BTreeSet<&String> = timelines.map(|(name, _)| name).collect();
+        expired.retain(|(timeline, _)| !kept.contains(timeline));
+    }
+
     /// Returns the earliest time that must stay restorable. `retain` counts both intervals and snapshots, so neither
     /// many new timelines nor a long outage displace the history.
     fn window_start(&self, schedule: &Schedule, now: UnixTime) -> Option<UnixTime> {

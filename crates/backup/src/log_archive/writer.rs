@@ -17,6 +17,7 @@ use crate::Backups;
 use crate::backup_path::BackupPath;
 use crate::file::{SnapshotFile, verify_snapshot, write_snapshot};
 use crate::records::{Schedule, load_status};
+use crate::retention::Destination;
 use crate::schedule::OUTGOING;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
@@ -307,7 +308,12 @@ impl ArchiveWriter {
         self.needs_listing.store(false, Ordering::Relaxed);
         self.files.lock().recent.clear();
         let inventory = self.folder.list(core).await?;
-        let protection = self.schedule.protection(core, &core.node.require_unsealed().await?).await?;
+        let unsealed = core.node.require_unsealed().await?;
+        let foreign = match inventory.has_other_timeline(&self.summary().timeline) {
+            true => Destination::open(core, &unsealed, &self.schedule).await?.foreign_times().await?,
+            false => Vec::new(),
+        };
+        let protection = self.schedule.protection(core, &unsealed).await?;
         self.require_same_schedule(core).await?;
         // A self-check counts as a replay until its result is stored, so the order of these two readings matters.
         let is_read = || Arc::strong_count(&Backups::of(core).log_archive.replays) > 1;
@@ -320,6 +326,7 @@ impl ArchiveWriter {
             if !is_held && !is_read() && !awaits_check {
                 expired = inventory.expired_files(&self.schedule, &summary.timeline, core.runtime.clock.now());
                 inventory.keep_protected(&mut expired, &protection);
+                inventory.keep_foreign(&mut expired, &summary.timeline, &foreign);
             }
             // The status stops advertising a time before its files are deleted.
             expired.iter().for_each(|(timeline, name)| inventory.remove(timeline, *name));
