@@ -75,6 +75,19 @@ fn a_large_archive_has_all_writes_after_a_stop_of_all_nodes() {
 }
 
 #[test]
+fn a_leader_that_stops_after_its_quorum_archives_the_last_write() {
+    let mut cluster = Cluster::start_ready(3);
+    let bucket = MockBucket::start(cluster.ports.next());
+    start_archive(&cluster, &bucket.schedule("1h", "5m"));
+    let (snapshot, leader) = (bucket.names("archive/", ".snap").remove(0), cluster.active_index());
+    assert!(cluster.put(leader, "app", "last"));
+    (1..3).for_each(|offset| cluster.nodes[(leader + offset) % 3].kill());
+    stop_together(&mut cluster);
+    let mut restored = restore_timeline(&mut cluster, &bucket, &snapshot);
+    assert_eq!(open_restored(&cluster, &mut restored), "last");
+}
+
+#[test]
 fn a_large_archive_continues_at_once_after_a_failover() {
     let (mut cluster, bucket) = start_with_large_archive("");
     // So no upload can wait for a full list, however slow the machine is.

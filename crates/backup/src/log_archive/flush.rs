@@ -20,6 +20,12 @@ pub(super) const FLUSH_DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum time that a stopping node waits until the rest of the log is stored.
 const STOP_DEADLINE: Duration = Duration::from_secs(4);
 
+/// Time after which a stopping node assumes that the quorum has stopped too.
+const QUORUM_WAIT: Duration = Duration::from_secs(1);
+
+/// Maximum time for that wait, and for the upload of the writes that have no restore point.
+const CLOSE_DEADLINE: Duration = Duration::from_secs(3);
+
 /// A flush waits this long for a restore point, and then stores the earlier ones.
 const POINT_WAIT: Duration = Duration::from_secs(2);
 
@@ -64,11 +70,19 @@ pub fn flush_before_exit(core: &Core, former: FormerWriter) -> BoxFuture<'_, ()>
             // If all nodes stop at once, the active node needs this one for the quorum of its last restore point.
             let _ = timeout(LINGER_MAX, wait_for_last_point(core)).await;
         }
-        if let Some(writer) = active_writer(core) {
-            log_stop_failure(commit_and_store(core, &writer).await);
-        } else if let Some(writer) = former.0 {
-            log_stop_failure(store_within(core, &writer, STOP_DEADLINE).await);
-        }
+        let writer = match (active_writer(core), former.0) {
+            (Some(writer), _) => {
+                log_stop_failure(commit_and_store(core, &writer).await);
+                writer
+            }
+            (None, Some(writer)) => {
+                log_stop_failure(store_within(core, &writer, STOP_DEADLINE).await);
+                writer
+            }
+            (None, None) => return,
+        };
+        let closed = timeout(CLOSE_DEADLINE, close_without_quorum(core, &writer)).await;
+        log_stop_failure(closed.unwrap_or_else(|_| Err(too_late("the last upload"))));
     })
 }
 
@@ -107,6 +121,19 @@ async fn commit_and_store(core: &Core, writer: &ArchiveWriter) -> Result<()> {
     store_within(core, writer, end.saturating_duration_since(Instant::now())).await.and(point.map(drop))
 }
 
+/// Stores the writes that no restore point includes, if no leader can commit one any more.
+async fn close_without_quorum(core: &Core, writer: &ArchiveWriter) -> Result<()> {
+    let archive = &Backups::of(core).log_archive;
+    if has_point_after(core, archive.last_write()).await?
+        || timeout(QUORUM_WAIT, core.raft.read_index()).await.is_ok_and(|index| index.is_ok())
+    {
+        return Ok(());
+    }
+    // Not the present time, at which a leader beyond a partition may have accepted further writes.
+    let time = *archive.last_attempt.lock();
+    writer.close_timeline(core, time).await
+}
+
 async fn store_within(core: &Core, writer: &ArchiveWriter, deadline: Duration) -> Result<()> {
     timeout(deadline, writer.store_segments(core)).await.map_err(|_| too_late("the upload"))?.map(drop)
 }
@@ -135,6 +162,6 @@ fn too_late(what: &str) -> Error {
 
 fn log_stop_failure(result: Result<()>) {
     if let Err(error) = result {
-        tracing::warn!(%error, "stopping, but could not archive the last writes: they remain on the nodes' disks");
+        tracing::warn!(%error, "stopping, but the archive may lack the last writes: they remain on the nodes' disks");
     }
 }

@@ -34,7 +34,7 @@ use crate::records::{Schedule, load_schedules};
 use end_hint::EndHint;
 use holdfast_backend::logical::Result;
 use holdfast_base::records::schema::Kind;
-use holdfast_base::runtime::TaskLock;
+use holdfast_base::runtime::{TaskLock, UnixTime};
 use holdfast_base::sync::Mutex;
 use holdfast_core::Core;
 use writer::ArchiveWriter;
@@ -46,6 +46,8 @@ pub(crate) struct ArchiveState {
     has_new_writes: AtomicBool,
     /// A restore point with this index includes all writes that this node has applied.
     last_write: AtomicU64,
+    /// Time of the last restore point that this node has tried to commit.
+    last_attempt: Mutex<UnixTime>,
     /// Held during the commit of a restore point, since two of them would conflict.
     point_lock: TaskLock<()>,
     /// Held by the job that owns `writer` and `health`.

@@ -84,6 +84,7 @@ impl RestorePoint {
         let (term, index, time) = (applied.leader_id.term, applied.index, next_time(previous, now));
         let point = RestorePoint { term, index, content: site.content, time, previous };
         txn.put_record(Bytes::from_static(KEY), &point);
+        *Backups::of(core).log_archive.last_attempt.lock() = time;
         core.state.commit(txn).await?;
         guard.0.take();
         Ok(point)

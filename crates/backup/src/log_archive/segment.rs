@@ -17,6 +17,9 @@ pub(super) const FULL_BYTES: usize = 4 << 20;
 /// Maximum size of a file: a full segment, the largest entry, and room for the header and the points.
 pub(super) const FILE_BYTES_MAX: u64 = (2 * FULL_BYTES + ENTRY_BYTES_CEILING) as u64;
 
+/// The cluster version from which a segment may end with a point for its own last entry, which no entry has committed.
+pub(super) const CLOSING_POINT_VERSION: u32 = 8;
+
 const MAGIC: &[u8] = b"HFLOGSEG";
 
 const FORMAT: u8 = 1;
@@ -101,7 +104,7 @@ impl Segment {
         after < last
             && self.entries.iter().map(|entry| entry.index).eq(after + 1..=last)
             && self.points.is_sorted_by(|one, next| one.time < next.time && one.index < next.index)
-            && self.points.last().is_none_or(|point| point.index < last && point.time == until)
+            && self.points.last().is_none_or(|point| point.index <= last && point.time == until)
     }
 }
 

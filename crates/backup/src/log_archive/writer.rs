@@ -12,7 +12,7 @@ use super::inventory::{
     FileName, Inventory, Period, ReplayPlan, RestoreTarget, SegmentName, SnapshotName, TIMELINE_BYTES,
 };
 use super::point::{self, RestorePoint};
-use super::segment::{FULL_BYTES, Segment};
+use super::segment::{CLOSING_POINT_VERSION, FULL_BYTES, Segment};
 use crate::Backups;
 use crate::backup_path::BackupPath;
 use crate::file::{SnapshotFile, verify_snapshot, write_snapshot};
@@ -205,6 +205,22 @@ impl ArchiveWriter {
         }
         self.require_same_schedule(core).await?;
         Ok(cursor.insert(self.begin_timeline(core)?).timeline.clone())
+    }
+
+    /// Stores the applied entries after the last restore point, with a point of this time that no log has. The next writer
+    /// then begins a new timeline. So call it only when this node stops without a quorum.
+    pub(super) async fn close_timeline(&self, core: &Core, time: UnixTime) -> Result<()> {
+        let mut cursor = self.cursor.lock().await;
+        let (Some(present), site) = (cursor.take(), core.raft.state().site()) else { return Ok(()) };
+        let (mut segment, reason) = read_segment(core, &present, site.applied.map_or(0, |id| id.index)).await?;
+        let SegmentName { last: index, term, until, .. } = segment.name;
+        let can_close = reason == SegmentEnd::EndOfLog && segment.cluster_version >= CLOSING_POINT_VERSION;
+        if !can_close || segment.entries.is_empty() || time <= until {
+            return Ok(());
+        }
+        segment.points.push(RestorePoint { term, index, content: site.content, time, previous: Some(until) });
+        segment.name.until = time;
+        self.store_segment(core, segment).await
     }
 
     /// Returns the segment with the newest entry; `None` if the archive is empty.
