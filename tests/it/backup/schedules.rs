@@ -1,10 +1,12 @@
 //! Automated snapshots into a directory of the active node.
 
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, HttpResponse, assert_contains_all, poll_until};
+use crate::support::network::hide_folder;
+use crate::support::{Cluster, ExtraConfig, HttpResponse, assert_contains_all, poll_until};
 
 const CONFIG: &str = "sys/storage/raft/snapshot-auto/config/daily";
 
@@ -113,7 +115,7 @@ fn a_hung_folder_stops_no_other_schedule_and_reports_its_deadline() {
     std::fs::create_dir(&hung).unwrap();
     // Retention opens a file of this age to find its owner, and blocks as on a lost NFS server.
     let pipe = hung.join("vault-snapshot-0000000000000000000.snap");
-    assert!(std::process::Command::new("mkfifo").arg(pipe).status().unwrap().success());
+    assert!(Command::new("mkfifo").arg(pipe).status().unwrap().success());
     for (suffix, directory) in [("", &hung), ("-other", &sound)] {
         let body = json!({ "interval": "2s", "retain": 9, "storage_type": "local", "path_prefix": directory, "local_max_space": 0 });
         cluster.active().http("POST", &format!("{CONFIG}{suffix}"), &cluster.root, &body).ok();
@@ -135,5 +137,35 @@ fn a_snapshot_that_is_deleted_during_a_failover_fails_the_check() {
     assert_contains_all(
         &status_with(&cluster, "last_verify_failure")["last_verify_failure"].to_string(),
         &[url, "is missing"],
+    );
+}
+
+#[test]
+fn a_temporary_directory_is_refused_and_fails_an_existing_schedule() {
+    in_own_network!();
+    // The server takes an overlay below the root for a disk, whatever file systems this machine has.
+    hide_folder("/mnt");
+    ["lower", "upper", "work", "disk"].iter().for_each(|name| std::fs::create_dir(format!("/mnt/{name}")).unwrap());
+    let layers = "lowerdir=/mnt/lower,upperdir=/mnt/upper,workdir=/mnt/work";
+    let mount = Command::new("mount").args(["--no-mtab", "-t", "overlay", "disk", "-o", layers, "/mnt/disk"]).status();
+    assert!(mount.unwrap().success());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
+    let node = &mut cluster.nodes[0];
+    let config = std::fs::read_to_string(node.config_path()).unwrap();
+    std::fs::write(node.config_path(), config.replace(node.data_dir().to_str().unwrap(), "/mnt/disk/data")).unwrap();
+    node.start();
+    cluster.init(1, 1);
+    cluster.unseal_all();
+
+    let refused = schedule(&cluster, Path::new("/mnt/memory"), 0).status_and_body();
+    assert_contains_all(&refused, &["400", "/mnt/memory is temporary"]);
+    schedule(&cluster, Path::new("/mnt/disk/backup"), 0).ok();
+    assert_eq!(status_with(&cluster, "last_verified_time")["last_snapshot_error"], "");
+    hide_folder("/mnt/disk/backup");
+    let failed = status_with(&cluster, "last_snapshot_error");
+    assert_contains_all(&failed["last_snapshot_error"].to_string(), &["is temporary"]);
+    assert_contains_all(
+        &schedule(&cluster, Path::new("/mnt/disk/backup"), 1 << 30).ok().to_string(),
+        &["is temporary"],
     );
 }
