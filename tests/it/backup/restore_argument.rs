@@ -76,9 +76,10 @@ fn snapshots_in(folder: &Path) -> Vec<PathBuf> {
 fn assert_refused(cluster: &mut Cluster, argument: &str, words: &[&str]) {
     let node = &mut cluster.nodes[0];
     move_data_aside(node);
+    let earlier = node.log().len();
     spawn_with_restore(node, argument);
     assert!(!node.wait_for_exit(60).success());
-    assert_contains_all(&node.log(), words);
+    assert_contains_all(&node.log()[earlier..], words);
 }
 
 #[test]
@@ -110,10 +111,12 @@ fn a_cut_snapshot_is_named_with_the_url_of_the_one_before() {
     let (mut cluster, folder) = start_with_schedule("0");
     let newest = write_and_stop(&mut cluster, &folder, &"saved".repeat(20_000), 2);
     let file = std::fs::File::options().write(true).open(&newest).expect("a file");
-    file.set_len(file.metadata().expect("a size").len() * 4 / 5).expect("a shorter file");
     let before = format!("file://{}", snapshots_in(&folder).iter().rev().nth(1).expect("a snapshot").display());
     let words = [&*format!("{}: ", newest.display()), "cut off", &format!("-restore={before}")];
-    assert_refused(&mut cluster, &format!("file://{}@latest", folder.display()), &words);
+    for length in [file.metadata().expect("a size").len() * 4 / 5, 100] {
+        file.set_len(length).expect("a shorter file");
+        assert_refused(&mut cluster, &format!("file://{}@latest", folder.display()), &words);
+    }
 
     let mut node = cluster.prepare_extra_node("restored", "");
     spawn_with_restore(&mut node, &before);

@@ -159,7 +159,8 @@ impl BackupChoices {
         Err(Error::invalid(match count {
             0 => format!("this folder has no scheduled snapshot of that time, and no segments{}", self.files),
             _ => format!(
-                "{count} clusters have written to this folder, and the newest may be a clone or have a wrong clock. Choose one:\n{}",
+                "{count} clusters have written to this folder, and the newest may be a clone or have a wrong clock. \
+                 Choose one:\n{}",
                 lines.join("\n")
             ),
         }))
@@ -211,7 +212,17 @@ impl FolderContents {
         folder: &BackupFolder,
         target: RestoreTarget,
     ) -> Result<Vec<Result<Backup>>> {
-        let (mut tips, mut backups) = (find_tips(self.read_heads(folder, target).await?), Vec::new());
+        let is_early = |time: UnixTime| !matches!(target, RestoreTarget::Time(wanted) if time > wanted);
+        let early: Vec<_> = self.snapshots.into_iter().rev().filter(|(time, ..)| is_early(*time)).collect();
+        let heads = read_heads(folder, &early).await?;
+        // If the last snapshot cannot be read, its restore fails and names the one before it.
+        if let Some((time, path, size)) = early.first().cloned()
+            && self.archives.is_empty()
+            && heads.iter().all(|head| head.path != path)
+        {
+            return Ok(vec![Ok(Backup { path, content: Content::Snapshot(folder.clone(), Some(time), size) })]);
+        }
+        let (mut tips, mut backups) = (find_tips(heads), Vec::new());
         for (path, inventory) in &self.archives {
             let is_of_cluster = |head: &Head| *path == format!("archive/{}", head.cluster_id);
             let plan = match inventory.plan(target, None) {
@@ -237,26 +248,27 @@ impl FolderContents {
         });
         Ok(backups.into_iter().chain(snapshots).collect())
     }
+}
 
-    /// Opens the snapshots up to the time, the last name first. It leaves out those that an opened one names as ancestors.
-    async fn read_heads(&self, folder: &BackupFolder, target: RestoreTarget) -> Result<Vec<Head>> {
-        let is_early = |time: UnixTime| !matches!(target, RestoreTarget::Time(wanted) if time > wanted);
-        let (mut heads, mut opened) = (Vec::<Head>::new(), 0);
-        for (time, path, size) in self.snapshots.iter().rev().filter(|(time, ..)| is_early(*time)).cloned() {
-            if opened == HEADS_MAX || heads.iter().any(|head| head.names(time)) {
-                continue;
-            }
-            opened += 1;
-            let read = async { read_head(folder.get(&path, Some(HEAD_BYTES.min(size))).await?).await };
-            let read = read.await;
-            match read {
-                Ok((meta, _)) => heads.push(Head::new(time, path, size, meta)),
-                Err(outage @ Error::Unavailable(_)) => return Err(outage),
-                Err(error) => tracing::warn!(%error, "-restore: ignoring {path}, which cannot be read"),
-            }
+/// Opens snapshots in this order. It leaves out those that an opened one names as ancestors.
+async fn read_heads(folder: &BackupFolder, snapshots: &[(UnixTime, String, u64)]) -> Result<Vec<Head>> {
+    let (mut heads, mut opened) = (Vec::<Head>::new(), 0);
+    for (time, path, size) in snapshots {
+        if opened == HEADS_MAX || heads.iter().any(|head| head.names(*time)) {
+            continue;
         }
-        Ok(heads)
+        opened += 1;
+        let read = match folder.get(path, Some(HEAD_BYTES.min(*size))).await {
+            Ok(parts) => read_head(parts).await,
+            Err(error) => Err(error),
+        };
+        match read {
+            Ok((meta, _)) => heads.push(Head::new(*time, path.clone(), *size, meta)),
+            Err(outage @ Error::Unavailable(_)) => return Err(outage),
+            Err(error) => tracing::warn!(%error, "-restore: {path} cannot be read"),
+        }
     }
+    Ok(heads)
 }
 
 impl Backup {
