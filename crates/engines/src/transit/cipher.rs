@@ -24,9 +24,6 @@ pub(super) struct CipherParams<'a> {
     pub counter_kdf: bool,
     /// Whether the nonce is derived from the text, so that equal texts give equal ciphertexts.
     pub convergent: bool,
-    /// Whether such a nonce also depends on `associated`. Otherwise two ciphertexts can share it, which lets their readers
-    /// forge others.
-    pub has_full_nonce: bool,
     /// Additional data that is authenticated, but not encrypted.
     pub associated: &'a [u8],
 }
@@ -50,8 +47,8 @@ pub(super) fn encrypt(
     match for_nonce {
         Some(secret) => {
             let mut tag = Hash::Sha256.hmac(secret.danger_expose(), text)?;
-            if how.has_full_nonce && !how.associated.is_empty() {
-                // Clients see only the first bytes of this key.
+            if !how.associated.is_empty() {
+                // Two ciphertexts with one nonce would let their readers forge others. Clients see only the first bytes of this key.
                 tag = Hash::Sha256.hmac(&tag, how.associated)?;
             }
             let length = nonce.len();

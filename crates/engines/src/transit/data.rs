@@ -131,11 +131,16 @@ fn encrypt_item(key: &Key, item: &Item, version: i64, text: &[u8], entropy: &Ent
     NONCE.check_supported(&item.text(NONCE.name)?.into())?;
     let (context, associated) = (item.context(key)?, associated_data(key, item)?);
     let (number, version) = key.select_version(version, Purpose::Encryption)?;
+    if key.convergent && !associated.is_empty() && key.full_nonces_from.is_none_or(|first| number < first) {
+        return Err(Error::invalid(format!(
+            "version {number} of this convergent key may have used the nonce of this plaintext already, so it cannot \
+             encrypt with associated_data: rotate the key, and use its new version"
+        )));
+    }
     let how = CipherParams {
         context: context.as_deref(),
         counter_kdf: key.counter_kdf,
         convergent: key.convergent,
-        has_full_nonce: key.full_nonces_from.is_some_and(|first| number >= first),
         associated: &associated,
     };
     let sealed = cipher::encrypt(key.kind, version, how, text, entropy)?;
@@ -157,7 +162,6 @@ fn decrypt_item(key: &Key, item: &Item) -> Result<Secret> {
         counter_kdf: key.counter_kdf,
         convergent: key.convergent,
         associated: &associated,
-        ..CipherParams::default()
     };
     cipher::decrypt(key.kind, version, how, &sealed)
 }

@@ -54,8 +54,8 @@ pub(super) struct Key {
     pub backed_up: Option<BackupInfo>,
     #[serde(default)]
     pub restored: Option<BackupInfo>,
-    /// The first version whose convergent nonces depend on the associated data too. Earlier versions keep the nonces of
-    /// Vault, because clients search for their ciphertexts.
+    /// The first version whose convergent nonces depend on the associated data too. Earlier versions encrypt only
+    /// without such data: other nonces would hide their ciphertexts from clients that search for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub full_nonces_from: Option<u32>,
 }

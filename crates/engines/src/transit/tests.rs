@@ -105,8 +105,14 @@ fn reads_texts_of_the_peer() {
         let body = json!({ "ciphertext": ciphertext, "context": CONTEXT, "associated_data": "YWFk" });
         assert_eq!(response_data(mount.update(&format!("decrypt/k{at}"), body))["plaintext"], TEXT, "{at}");
         let body = json!({ "plaintext": TEXT, "context": CONTEXT, "associated_data": "YWFk" });
-        let again = response_data(mount.update(&format!("encrypt/k{at}"), body))["ciphertext"].clone();
-        assert_eq!(again == ciphertext.as_str(), *convergent, "{at}");
+        if *convergent {
+            assert!(error_message(mount.update(&format!("encrypt/k{at}"), body.clone())).contains("rotate the key"));
+            let plain = json!({ "plaintext": TEXT, "context": CONTEXT });
+            let again = response_data(mount.update(&format!("encrypt/k{at}"), plain))["ciphertext"].take();
+            assert_eq!(again.as_str().unwrap()[..25], ciphertext[..25], "the peer's nonce of {at}");
+            mount.update(&format!("keys/k{at}/rotate"), json!({})).unwrap();
+        }
+        assert_ne!(response_data(mount.update(&format!("encrypt/k{at}"), body))["ciphertext"], ciphertext.as_str());
     }
     let signed = response_data(mount.update("sign/ed", json!({ "input": TEXT, "context": CONTEXT })));
     assert_eq!(signed["public_key"], "FMPHyQpP9MSwYkgdmL1RN2IrZkaNx/RWwzTE4J0s34M=");
