@@ -98,6 +98,10 @@ struct RenderJob {
     failures: u32,
     /// Whether the template has been rendered once.
     is_done: bool,
+    /// The last text of the destination. A second rendering could differ, by a random value or the time.
+    written: Option<Bytes>,
+    /// Set by each refresh, because another program may have deleted or edited the destination.
+    needs_comparison: bool,
 }
 
 impl RenderJob {
@@ -127,6 +131,8 @@ impl RenderJob {
             due: Some((Duration::ZERO, Duration::ZERO)),
             failures: 0,
             is_done: false,
+            written: None,
+            needs_comparison: false,
         })
     }
 
@@ -223,6 +229,7 @@ impl Renderer {
                 });
             }
             self.render_all().await?;
+            self.restore_destinations().await?;
             if self.command.is_none()
                 && let Some(command) = self.commands.pop_front()
             {
@@ -325,6 +332,19 @@ impl Renderer {
         Ok(())
     }
 
+    async fn restore_destinations(&mut self) -> TaskResult {
+        for at in 0..self.jobs.len() {
+            let job = &mut self.jobs[at];
+            if std::mem::take(&mut job.needs_comparison)
+                && let Some(text) = job.written.clone()
+                && let Err(reason) = self.write_destination(at, text, false).await
+            {
+                self.handle_failure(&reason)?;
+            }
+        }
+        Ok(())
+    }
+
     fn handle_failure(&self, reason: &str) -> TaskResult {
         if self.exits_on_failure {
             return Err(reason.to_string());
@@ -396,22 +416,9 @@ impl Renderer {
     }
 
     async fn write_output(&mut self, at: usize, rendered: RenderOutput) -> TaskResult {
-        let runtime = &self.shared.runtime;
-        let mut has_changed = output::write_extra_files(runtime, rendered.written).await?;
+        let has_changed = output::write_extra_files(&self.shared.runtime, rendered.written).await?;
         match &self.jobs[at].target {
-            Target::File(template) => {
-                if output::write(runtime, template, Bytes::from(rendered.output)).await? {
-                    tracing::info!("wrote {}", template.destination.display());
-                    has_changed = true;
-                }
-                if has_changed {
-                    // A command that several templates share runs once.
-                    if let Some(command) = template.command.as_ref().filter(|command| !self.commands.contains(command))
-                    {
-                        self.commands.push_back(command.clone());
-                    }
-                }
-            }
+            Target::File(_) => self.write_destination(at, rendered.output.into(), has_changed).await?,
             Target::Variable(name) => {
                 let text = String::from_utf8(rendered.output).ok().filter(|text| !text.contains('\0'));
                 let text = text.ok_or_else(|| {
@@ -420,6 +427,21 @@ impl Renderer {
                 self.rendered_variables.insert(name.clone(), text);
             }
         }
+        Ok(())
+    }
+
+    /// Queues the template's command if the destination or one of its further files has changed.
+    async fn write_destination(&mut self, at: usize, text: Bytes, mut has_changed: bool) -> TaskResult {
+        let Target::File(template) = &self.jobs[at].target else { return Ok(()) };
+        if output::write(&self.shared.runtime, template, text.clone()).await? {
+            tracing::info!("wrote {}", template.destination.display());
+            has_changed = true;
+        }
+        // A command that several templates share runs once.
+        if let Some(command) = template.command.as_ref().filter(|command| has_changed && !self.commands.contains(command)) {
+            self.commands.push_back(command.clone());
+        }
+        self.jobs[at].written = Some(text);
         Ok(())
     }
 
@@ -481,6 +503,9 @@ impl Renderer {
         // A random part of the time makes many agents that were started together spread their requests.
         let early = 1.0 - self.shared.runtime.entropy.random_below(50) as f64 / 1000.0;
         let Some(entry) = self.entries.get_mut(query) else { return Ok(()) };
+        for job in self.jobs.iter_mut().filter(|job| job.used.contains(query)) {
+            job.needs_comparison = true;
+        }
         match step {
             Ok(RefreshResult::Renewed(next, after)) => {
                 (entry.next, entry.due, entry.failures) = (next, now + after.mul_f64(early).max(SHORTEST), 0);

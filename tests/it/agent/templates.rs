@@ -69,6 +69,11 @@ fn a_file_follows_its_secret() {
     assert_eq!(std::fs::read_to_string(made.with_extension("conf.bak")).expect("a backup"), "user=app\r\n");
     assert_eq!(std::fs::read_to_string(folder.join("runs")).expect("a file"), "ran\nran\n");
 
+    std::fs::remove_file(folder.join("password")).expect("a file");
+    wait_for(&folder.join("password"), "two");
+    std::fs::write(folder.join("password"), "edited").expect("a file");
+    wait_for(&folder.join("password"), "two");
+
     assert_eq!(agent.terminate(), Some(0));
     let log = agent.log();
     assert!(!log.contains("two") && !log.contains("user="), "the log shows a secret:\n{log}");
