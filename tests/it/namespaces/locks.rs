@@ -50,6 +50,20 @@ async fn a_tenants_lock_does_not_prevent_one_from_above() {
 }
 
 #[tokio::test]
+async fn an_operator_locks_a_child_below_a_tenants_lock() {
+    let tree = Tree::start().await;
+    let admin = tree.admin("a").await;
+    let key = text(&tree.send(&admin, "[a] POST sys/namespaces/api-lock/lock").await.1["data"]["unlock_key"]);
+    tree.ok("POST sys/namespaces/api-lock/lock/a/x").await;
+    let lines = format!(
+        r#"[a] POST sys/namespaces/api-lock/unlock {{"unlock_key":"{key}"}} => 204
+           [a] GET kv/s => 200
+           [a/x] GET kv/s => 503"#
+    );
+    tree.check(&admin, &lines).await;
+}
+
+#[tokio::test]
 async fn a_deny_on_a_lock_holds_for_its_paths_further_up() {
     let tree = Tree::start().await;
     for denied in

@@ -120,18 +120,18 @@ pub(super) async fn check_may_end_lock(
 async fn lock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (namespace, mut record) = find_target(core, context, "lock").await?;
     // Otherwise a tenant could prevent an operator's lock with one of its own, whose key it has.
-    let may_replace = match owner_level(context, &record).await? {
-        Some(owner) if context.authorized.sudo => owner > level(core, context, true).await?,
-        _ => false,
-    };
-    let level = level(core, context, false).await?;
-    if let Some(locked) = namespace.locked_by().filter(|_| !may_replace) {
-        let which = match locked.number == record.number {
-            true => String::new(),
-            false => format!("ancestor namespace {:?} ", locked.path),
+    for locked in namespace.lineage().filter(|locked| locked.lock.is_some()) {
+        let is_own = locked.number == record.number;
+        let may_pass = match owner_level(context, locked).await? {
+            Some(owner) if context.authorized.sudo || !is_own => owner > level(core, context, is_own).await?,
+            _ => false,
         };
-        return Err(Error::invalid(format!("cannot lock namespace {:?}: {which}is already locked", record.path)));
+        if !may_pass {
+            let which = if is_own { String::new() } else { format!("ancestor namespace {:?} ", locked.path) };
+            return Err(Error::invalid(format!("cannot lock namespace {:?}: {which}is already locked", record.path)));
+        }
     }
+    let level = level(core, context, false).await?;
     let key = core.runtime.entropy.base62(KEY_LENGTH);
     record.lock = Some(context.unsealed.secrets.salt.hash(&key));
     record.update(&mut *context.txn);
