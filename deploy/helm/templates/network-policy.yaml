@@ -1,4 +1,7 @@
 {{- if .Values.networkPolicy.enabled }}
+{{- if and (has .Values.service.type (list "LoadBalancer" "NodePort")) (not .Values.networkPolicy.clientRanges) }}
+{{- fail "the network policy would refuse all clients of this service.type: list their addresses in networkPolicy.clientRanges" }}
+{{- end }}
 # Who may talk to the servers, and whom they may talk to.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -21,6 +24,9 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: vault-backup
+        {{- range .Values.networkPolicy.clientRanges }}
+        - ipBlock: { cidr: {{ . | quote }} }
+        {{- end }}
       ports:
         - { port: 8200, protocol: TCP }
     # The other nodes: replication, and the API for joining and redirects

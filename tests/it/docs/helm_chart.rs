@@ -40,6 +40,9 @@ fn the_settings_of_the_chart_replace_its_defaults() {
     // A rule without ports would allow all of them.
     assert!(!policy.contains("vault-access") && !policy.contains("Other services"), "{policy}");
 
+    let outside = rendered(&helm, &["service.type=LoadBalancer", "networkPolicy.clientRanges={192.0.2.0/24}"]);
+    assert_contains_all(&outside, &["ipBlock: { cidr: \"192.0.2.0/24\" }"]);
+
     let together = rendered(&helm, &["separateMachines=preferred"]);
     assert_contains_all(&together, &["preferredDuringSchedulingIgnoredDuringExecution"]);
     assert!(!together.contains("requiredDuringSchedulingIgnoredDuringExecution"));
