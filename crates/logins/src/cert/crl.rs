@@ -1,5 +1,7 @@
 //! The endpoints of revocation lists (CRLs). A list holds for the certificates of the CA that issued it.
 
+use std::sync::Arc;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -93,11 +95,20 @@ pub(super) async fn write(mut call: Call<'_>, name: &str) -> Result<Effect> {
     let mut response = Response::empty();
     if is_fetched {
         crl_source::put(&mut call, &name, &url, new.crl.ends);
-        if !is_signed_by_role_ca(call.txn, &new).await? {
-            response = response.warn(
-                "no CA certificate of the roles fits the signature of this list: check the URL. The server stores later \
-                 lists from it only if a role has their CA",
-            );
+        match is_signed_by_role_ca(call.txn, &new).await? {
+            Some(true) => {}
+            _ if !has_tls(&url) => {
+                let text = "no CA certificate of the roles fits the signature of this list, so anybody on the way could \
+                            have changed it: write a role with its CA first, or use https";
+                return Err(Error::field("url", text));
+            }
+            Some(false) => {
+                response = response.warn(
+                    "no CA certificate of the roles fits the signature of this list: check the URL. The server stores \
+                     later lists from it only if a role has their CA",
+                );
+            }
+            None => {}
         }
     } else {
         crl_source::delete(call.txn, &name);
@@ -107,11 +118,22 @@ pub(super) async fn write(mut call: Call<'_>, name: &str) -> Result<Effect> {
 }
 
 /// Replaces a list by a newer one of the same CA. Returns the end of the list that now counts, if it has one.
-pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: ReceivedCrl) -> Result<Option<i64>> {
+pub(super) async fn replace(call: &mut Call<'_>, name: &str, url: &str, new: ReceivedCrl) -> Result<Option<i64>> {
     let lists = crl_store::load_all(call).await?;
     let Some(old) = lists.by_name.get(name) else { return Ok(None) };
     // A CA may issue two lists within a second.
-    let is_newer = new.crl.begins > old.begins || new.crl.revoked.len() > old.revoked.len();
+    let is_newer = new.crl.begins > old.begins || new.crl.revoked.keys().any(|serial| !old.revoked.contains_key(serial));
+    let is_signed = if is_newer { is_signed_by_role_ca(call.txn, &new).await? } else { Some(true) };
+    // Nothing proves who has sent such a list, so it can revoke certificates, but bring none back.
+    let der = match is_signed.is_none() && !has_tls(url) {
+        true => {
+            let (stored, lists, name) = (crl_store::load_der(call.txn, name).await?, Arc::clone(&lists), name.to_string());
+            let (size, der) = (stored.len() + new.der.len(), new.der.clone());
+            let extend = move || lists.by_name.get(&name)?.extended_by(&stored, &der);
+            call.offload.compute(size, extend).await.filter(|der| der.len() <= CERT_CRL_BYTES).map(Bytes::from)
+        }
+        false => Some(new.der),
+    };
     // Whoever answers at the URL could otherwise bring back a list without the latest revocations, write one, or keep out
     // all later ones.
     let reason = if new.crl.issuer != old.issuer && !old.is_for_any_ca() {
@@ -120,8 +142,10 @@ pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: ReceivedCrl) -
         Some("it is older")
     } else if new.crl.begins > call.now.plus(ocsp::SKEW).seconds() {
         Some("it begins in the future")
-    } else if is_newer && !is_signed_by_role_ca(call.txn, &new).await? {
+    } else if is_signed == Some(false) {
         Some("no CA certificate of the roles fits its signature")
+    } else if der.is_none() {
+        Some("no role has its CA, and together with the stored entries it is too long")
     } else {
         None
     };
@@ -134,30 +158,34 @@ pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: ReceivedCrl) -
         );
         return Ok(old.ends);
     }
-    if is_newer {
-        crl_store::put(call, name, new.der).await?;
+    if let Some(der) = der.filter(|_| is_newer) {
+        crl_store::put(call, name, der).await?;
     }
     Ok(new.crl.ends)
 }
 
-/// Whether a CA of the roles signed the list. Also true if no role has a CA with the name of the list's issuer, since
+fn has_tls(url: &str) -> bool {
+    url.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
+}
+
+/// Whether a CA of the roles signed the list. `None` if no role has a CA with the name of the list's issuer, since
 /// roles may name only a CA above it, or single certificates.
-async fn is_signed_by_role_ca(txn: &mut dyn MountTxn, list: &ReceivedCrl) -> Result<bool> {
-    let Some(signed) = SignedCrl::parse(&list.der) else { return Ok(false) };
+async fn is_signed_by_role_ca(txn: &mut dyn MountTxn, list: &ReceivedCrl) -> Result<Option<bool>> {
+    let Some(signed) = SignedCrl::parse(&list.der) else { return Ok(Some(false)) };
     let (mut last, mut is_known) = (String::new(), false);
     loop {
         let names = roles::list_page::<Role>(txn, &last).await?;
         for name in &names {
             let Some(role) = roles::get::<Role>(txn, name).await? else { continue };
             match trust::has_signed_crl(&role.certificate, &list.crl.issuer, &signed) {
-                Some(true) => return Ok(true),
+                Some(true) => return Ok(Some(true)),
                 Some(false) => is_known = true,
                 None => {}
             }
         }
         match names.last().filter(|_| names.len() == limits::LIST_PAGE) {
             Some(name) => last.clone_from(name),
-            None => return Ok(!is_known),
+            None => return Ok(is_known.then_some(false)),
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use x509_cert::der::asn1::{AnyRef, BitStringRef, ObjectIdentifier};
-use x509_cert::der::{Decode, Reader, SliceReader};
+use x509_cert::der::{Decode, Encode, Reader, SliceReader, Tag};
 use x509_cert::spki::{AlgorithmIdentifierRef, SubjectPublicKeyInfoOwned};
 use x509_parser::extensions::{ParsedExtension, X509Extension};
 use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
@@ -51,23 +51,35 @@ impl Crl {
     }
 
     fn decode(der: &[u8]) -> Option<Crl> {
-        let mut fields = der_content(SignedCrl::parse(der)?.list)?;
-        take_der_value(&mut fields, &[INTEGER]);
-        let _algorithm = take_der_value(&mut fields, &[SEQUENCE])?;
-        let issuer = take_der_value(&mut fields, &[SEQUENCE])?.to_vec();
-        let begins = parse_time(take_der_value(&mut fields, &TIMES)?)?;
-        let ends = take_der_value(&mut fields, &TIMES).and_then(parse_time);
+        let CrlFields { issuer, begins, ends, mut entries, extensions, .. } = CrlFields::split(der)?;
+        let (issuer, begins, ends) = (issuer.to_vec(), parse_time(begins)?, parse_time(ends));
         let mut crl = Crl { issuer, key_id: None, begins, ends, revoked: BTreeMap::new(), is_indirect: false };
-        if let Some(entries) = take_der_value(&mut fields, &[SEQUENCE]) {
-            let mut entries = der_content(entries)?;
-            while !entries.is_empty() {
-                crl.add_entry(take_der_value(&mut entries, &[SEQUENCE])?)?;
+        while !entries.is_empty() {
+            crl.add_entry(take_der_value(&mut entries, &[SEQUENCE])?)?;
+        }
+        if !extensions.is_empty() {
+            crl.key_id = authority_key_id(&parse_extensions(der_content(extensions)?)?).map(<[u8]>::to_vec);
+        }
+        Some(crl)
+    }
+
+    /// Returns this list, whose encoding is `own`, with the times and the further entries of the list `newer`. The
+    /// signature no longer fits.
+    pub(super) fn extended_by(&self, own: &[u8], newer: &[u8]) -> Option<Vec<u8>> {
+        let (old, mut new) = (CrlFields::split(own)?, CrlFields::split(newer)?);
+        let mut entries = old.entries.to_vec();
+        while let Some(entry) = take_der_value(&mut new.entries, &[SEQUENCE]) {
+            let serial = der_content(take_der_value(&mut der_content(entry)?, &[INTEGER])?)?;
+            if !self.revoked.contains_key(without_leading_zeros(serial)) {
+                entries.extend_from_slice(entry);
             }
         }
-        if let Some(tagged) = take_der_value(&mut fields, &[EXTENSIONS]) {
-            crl.key_id = authority_key_id(&parse_extensions(der_content(tagged)?)?).map(<[u8]>::to_vec);
-        }
-        fields.is_empty().then_some(crl)
+        let sequence = |parts: &[&[u8]]| AnyRef::new(Tag::Sequence, &parts.concat()).ok()?.to_der().ok();
+        let entries = sequence(&[&entries])?;
+        let list = sequence(&[old.version, old.algorithm, old.issuer, new.begins, new.ends, &entries, old.extensions])?;
+        let mut signature = der_content(own)?;
+        take_der_value(&mut signature, &[SEQUENCE])?;
+        sequence(&[&list, signature])
     }
 
     fn add_entry(&mut self, entry: &[u8]) -> Option<()> {
@@ -100,6 +112,35 @@ impl Crl {
             // entry that is older than the certificate means another certificate.
             Some(_) => has_name && *time >= certificate.validity().not_before.timestamp(),
         }
+    }
+}
+
+/// The encoded fields of a list. An absent one is empty.
+struct CrlFields<'a> {
+    version: &'a [u8],
+    algorithm: &'a [u8],
+    issuer: &'a [u8],
+    begins: &'a [u8],
+    ends: &'a [u8],
+    /// Without the tag and length of their sequence.
+    entries: &'a [u8],
+    extensions: &'a [u8],
+}
+
+impl<'a> CrlFields<'a> {
+    fn split(der: &'a [u8]) -> Option<CrlFields<'a>> {
+        let mut rest = der_content(SignedCrl::parse(der)?.list)?;
+        let mut take = |tags: &[u8]| take_der_value(&mut rest, tags);
+        let fields = CrlFields {
+            version: take(&[INTEGER]).unwrap_or_default(),
+            algorithm: take(&[SEQUENCE])?,
+            issuer: take(&[SEQUENCE])?,
+            begins: take(&TIMES)?,
+            ends: take(&TIMES).unwrap_or_default(),
+            entries: take(&[SEQUENCE]).and_then(der_content).unwrap_or_default(),
+            extensions: take(&[EXTENSIONS]).unwrap_or_default(),
+        };
+        rest.is_empty().then_some(fields)
     }
 }
 

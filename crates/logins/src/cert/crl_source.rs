@@ -130,7 +130,7 @@ pub(super) async fn store_fetched_crl(mut call: Call<'_>) -> Result<bool> {
     if let Some((name, (id, list))) = first {
         call.kept.release(&format!("{FETCHED}/{name}"));
         if let Some(mut source) = get(call.txn, &name).await?.filter(|source| source.id == id) {
-            source.next = next_fetch_time(crl::replace(&mut call, &name, list).await?, call.now);
+            source.next = next_fetch_time(crl::replace(&mut call, &name, &source.url, list).await?, call.now);
             record::put(call.txn, &format!("{SOURCES}{name}"), &source);
         }
         return Ok(has_more);

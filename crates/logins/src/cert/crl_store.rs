@@ -110,6 +110,15 @@ pub(super) async fn load_all(call: &mut Call<'_>) -> Result<Arc<CrlSet>> {
     Ok(Arc::clone(&kept))
 }
 
+/// Returns the stored encoding of a list that [`load_all`] has returned.
+pub(super) async fn load_der(txn: &mut dyn MountTxn, name: &str) -> Result<Bytes> {
+    let stored = txn.get(&format!("{LISTS}{name}")).await?.ok_or(Error::Conflict)?;
+    match CrlParts::from_record(&stored)? {
+        Some(parts) => parts.load_and_join_parts(txn).await,
+        None => Ok(stored),
+    }
+}
+
 /// Refuses a new list if the mount has the maximum.
 pub(super) async fn check_room(txn: &mut dyn MountTxn, name: &str) -> Result<()> {
     // The names do not join the read set, but the version changes with them.

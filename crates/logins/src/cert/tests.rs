@@ -307,6 +307,31 @@ async fn a_list_with_a_url_is_fetched_again() {
     assert_eq!(mount.due_intents().unwrap().len(), 0, "the client has written the list itself");
 }
 
+#[tokio::test]
+async fn a_list_that_nothing_proves_brings_no_certificate_back() {
+    let (ca, forger) = (new_root_ca("ca"), new_root_ca("ca"));
+    let mut mount = mount(&ca, json!({}));
+    let served = Arc::new(Mutex::new(build_crl(&ca, &[12], 2021, 2022)));
+    let answered = Arc::clone(&served);
+    let runtime = FakeWebServer::new(move |_| make_response(200, answered.lock().clone())).runtime();
+    let asked = json!({ "url": "http://ca.test/list" });
+    mount.external_reply = Some(mount.query_external(&asked, &runtime).await.unwrap());
+    mount.update("crls/ca", asked.clone()).unwrap();
+    mount.update("certs/Web", json!({ "certificate": new_root_ca("other").pem() })).unwrap();
+    assert!(mount.update("crls/second", asked).unwrap_err().to_string().contains("use https"));
+    mount.external_reply = None;
+
+    for (serials, year, kept) in [(&[][..], 2022, json!({"12": {}})), (&[13], 2023, json!({"12": {}, "13": {}}))] {
+        *served.lock() = build_crl(&forger, serials, year, 2033);
+        mount.now = mount.now.plus(Duration::from_secs(25 * 3600));
+        for intent in mount.due_intents().unwrap() {
+            mount.undo(&intent, &runtime).await.unwrap();
+        }
+        mount.tick().unwrap();
+        assert_eq!(mount.read("crls/ca", json!({})).unwrap().data.unwrap()["serials"], kept);
+    }
+}
+
 /// An entry of the log has no space for several long lists.
 #[tokio::test]
 async fn fetched_lists_are_taken_over_one_by_one() {
