@@ -36,6 +36,7 @@ const ROOMS: &[(&str, &[&str], &str)] = &[
             "crates/core/src/api/sys/kv/search.rs",
             "crates/core/src/api/sys/node.rs",
             "crates/engines/src/pki/issuers.rs",
+            "crates/engines/src/pki/keys.rs",
             "crates/engines/src/ssh/mod.rs",
         ],
         "ListPage, which has a budget of bytes",

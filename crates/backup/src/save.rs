@@ -8,8 +8,8 @@ use tokio::sync::mpsc;
 
 use holdfast_backend::logical::{Error, RawBody, Response, Result};
 use holdfast_base::archive::SUMS_CONTEXT;
-use holdfast_base::records::key_text::put_record;
 use holdfast_base::archive::{Ancestors, FORMAT, HoldfastMeta, Meta, Writer};
+use holdfast_base::records::key_text::put_record;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::Pool;
 use holdfast_base::telemetry::Metric;

@@ -438,7 +438,9 @@ impl Renderer {
             has_changed = true;
         }
         // A command that several templates share runs once.
-        if let Some(command) = template.command.as_ref().filter(|command| has_changed && !self.commands.contains(command)) {
+        if let Some(command) =
+            template.command.as_ref().filter(|command| has_changed && !self.commands.contains(command))
+        {
             self.commands.push_back(command.clone());
         }
         self.jobs[at].written = Some(text);

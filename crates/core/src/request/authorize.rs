@@ -1,16 +1,16 @@
-//! Authentication and authorization: finds the token of a request, and checks its policies.
+//! Authorization: checks a request against the policies of its caller.
 
 use std::borrow::Cow;
-use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::sync::Arc;
 
 use crate::Core;
+use crate::request::acl_cache::AclCache;
 use crate::request::batch_key::{self, BatchKeyView};
 use crate::request::cors::{self, CorsView};
 use crate::request::imported_tokens::{self, ImportedKeysView};
 use crate::request::policies::PolicyBudget;
-use crate::request::record_sizes::{measure_policy, measure_token, memory_of_rules};
-use crate::request::revocations::{self, RevokedPrefixes, RevokedPrefixesView};
+use crate::request::record_sizes::{measure_policy, measure_token};
+use crate::request::revocations::{self, RevokedPrefixesView};
 use crate::request::source::Source;
 use crate::request::source_entities::SourceEntities;
 use crate::request::wrap;
@@ -19,17 +19,12 @@ use holdfast_backend::logical::route::{Field, OperationSpec, WrappingUse};
 use holdfast_backend::logical::{Error, Operation, Request, Result};
 use holdfast_backend::policy::aliases::MountAliases;
 use holdfast_backend::policy::{Acl, AclRequest, EndpointTerms, MountType, Policy, PolicyLayer, name};
-use holdfast_backend::token::{Entry, Hash, cidr, keys};
-use holdfast_base::limits;
+use holdfast_backend::token::{Entry, Hash};
 use holdfast_base::records::namespace::{NamespaceId, has_kind};
 use holdfast_base::records::schema::Kind;
-use holdfast_base::runtime::failpoint::{mark_if, plant};
-use holdfast_base::runtime::meter::Meter;
-use holdfast_base::runtime::slots::{Account, Owner};
-use holdfast_base::runtime::{Runtime, UnixTime};
+use holdfast_base::runtime::Runtime;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
-use holdfast_base::sync::Mutex;
-use holdfast_base::text::json::memory_of_text;
 use holdfast_node::identity::Group;
 use holdfast_node::identity::cache::EntityCache;
 use holdfast_node::identity::lower_groups::LowerGroups;
@@ -38,11 +33,9 @@ use holdfast_node::lease::expiry_clock::ClusterTime;
 use holdfast_node::mounts::Mounts;
 use holdfast_node::mounts::view::MountView;
 use holdfast_node::namespace::Namespace;
-use holdfast_node::state::cache::WeightedCache;
 use holdfast_node::state::policies::PolicyRecord;
 use holdfast_node::state::views::{VersionedRecord, View, measured_view};
 use holdfast_node::state::{SharedState, UnsealedKeys};
-use holdfast_node::token_store::{self, batch};
 use holdfast_raft::barrier::BarrierTxn;
 
 pub(crate) use holdfast_node::mounts::table::{Mount, RouteMatch};
@@ -67,22 +60,6 @@ pub struct Caller {
     pub identity: Arc<Identity>,
     /// Groups of the entity on the way down to the request's namespace: see [`AccessControl::add_lower_groups`].
     pub lower_groups: Vec<LowerGroups>,
-}
-
-/// Identity of tokens without an entity.
-static NOBODY: LazyLock<Arc<Identity>> = LazyLock::new(Arc::default);
-
-/// A valid token, with only valid parents.
-pub(crate) struct ValidToken {
-    /// Hash of the id, which storage keys contain.
-    pub hash: Hash,
-    pub entry: Arc<Entry>,
-    /// Revision of the record; 0 for a batch token, which is not stored.
-    pub revision: u64,
-    /// Number of its parents.
-    pub depth: usize,
-    /// The token gives no access while one of these entities is disabled or deleted.
-    pub sources: SourceEntities,
 }
 
 impl Caller {
@@ -173,7 +150,7 @@ pub struct AccessControl {
     pub(in crate::request) state: SharedState,
     pub time: Arc<ClusterTime>,
     pub(crate) entities: Arc<EntityCache>,
-    tokens: View<Entry>,
+    pub(super) tokens: View<Entry>,
     pub(crate) policies: View<PolicyRecord>,
     acls: AclCache,
     pub(super) cors: CorsView,
@@ -194,7 +171,7 @@ impl AccessControl {
         let tokens =
             measured_view(|key, bytes| Ok(Entry::decode(key, bytes)?), measure_token, runtime.limits.view_bytes);
         let policies = measured_view(PolicyRecord::decode, measure_policy, runtime.limits.view_bytes);
-        let acls = AclCache(Mutex::new(WeightedCache::new(runtime.limits.acl_rules)));
+        let acls = AclCache::new(runtime.limits.acl_rules);
         AccessControl {
             time: Arc::clone(&state.time),
             runtime,
@@ -237,198 +214,6 @@ impl AccessControl {
         self.revoked_prefixes.mark_dirty(None);
         self.policies.mark_dirty(None);
         self.acls.clear();
-    }
-}
-
-impl AccessControl {
-    /// Returns the caller, or `None` if the token or one of its parents is invalid, or if the token is not allowed from
-    /// this address. The records join the read set, so that the commit fails if the token or a parent is revoked in the
-    /// meantime. `spent` means that this request has already taken a use of the token, which may have been the last
-    /// one.
-    pub(crate) async fn authenticate(
-        &self,
-        unsealed: &UnsealedKeys,
-        txn: &mut BarrierTxn,
-        request: &Request,
-        wrapping: WrappingUse,
-        spent: bool,
-    ) -> Result<Option<Caller>> {
-        let id = match wrapping {
-            WrappingUse::None => request.token.clone(),
-            WrappingUse::Rewraps | WrappingUse::Unwraps => wrap::caller_token(&unsealed.secrets.salt, request),
-        };
-        let Some(id) = id else { return Ok(None) };
-        self.authenticate_token(unsealed, txn, request, id, spent).await
-    }
-
-    /// Does the same as [`AccessControl::authenticate`] for the token `id`.
-    pub(super) async fn authenticate_token(
-        &self,
-        unsealed: &UnsealedKeys,
-        txn: &mut BarrierTxn,
-        request: &Request,
-        id: Secret,
-        spent: bool,
-    ) -> Result<Option<Caller>> {
-        let found = self.token_by_id(unsealed, txn, id.danger_expose_text()).await?;
-        let Some(ValidToken { hash, entry, revision, depth, sources }) = found else { return Ok(None) };
-        if entry.is_used_up() && !spent || !cidr::allows_client(&entry.bound_cidrs, &request.client.address) {
-            return Ok(None);
-        }
-        let Some(identity) = self.token_identity(unsealed, txn, &entry, &sources).await? else { return Ok(None) };
-        Ok(Some(Caller { id: Arc::new(id), hash, entry, revision, depth, sources, identity, lower_groups: Vec::new() }))
-    }
-
-    /// Completes a caller for a request in `target`. A root token gets no groups, so no tenant can get it refused.
-    pub(super) async fn add_lower_groups(
-        &self,
-        unsealed: &UnsealedKeys,
-        txn: &mut BarrierTxn,
-        target: &Namespace,
-        caller: &mut Caller,
-    ) -> Result<()> {
-        if caller.namespace() != target.id() && !caller.entry.is_root() {
-            let (home, identity) = (caller.namespace(), Arc::clone(&caller.identity));
-            caller.lower_groups =
-                Box::pin(self.entities.load_lower_groups(unsealed, txn, home, target, &identity)).await?;
-        }
-        Ok(())
-    }
-
-    /// Returns the present identity of a token, or `None` if its entity or one of its sources is disabled or deleted.
-    pub(crate) async fn token_identity(
-        &self,
-        unsealed: &UnsealedKeys,
-        txn: &mut BarrierTxn,
-        entry: &Entry,
-        sources: &SourceEntities,
-    ) -> Result<Option<Arc<Identity>>> {
-        if !self.are_sources_enabled(unsealed, txn, sources).await? {
-            return Ok(None);
-        }
-        match entry.entity_id.as_str() {
-            "" => Ok(Some(Arc::clone(&NOBODY))),
-            entity => {
-                let mut txn = txn.enter(NamespaceId::new(entry.namespace));
-                let identity = Box::pin(self.entities.load_identity(unsealed, &mut txn, entity)).await?;
-                Ok(identity.map(Arc::new))
-            }
-        }
-    }
-
-    /// Returns the service token with this hash, or `None` if it or one of its parents is invalid.
-    pub(crate) async fn valid_token_by_hash(
-        &self,
-        unsealed: &UnsealedKeys,
-        txn: &mut BarrierTxn,
-        hash: &Hash,
-    ) -> Result<Option<ValidToken>> {
-        Ok(self.token_with_parents(unsealed, txn, hash).await?.filter(|found| !found.entry.is_used_up()))
-    }
-
-    /// Returns the service or batch token with this id, or `None` if it or one of its parents is invalid.
-    pub(crate) async fn valid_token_by_id(
-        &self,
-        unsealed: &UnsealedKeys,
-        txn: &mut BarrierTxn,
-        id: &str,
-    ) -> Result<Option<ValidToken>> {
-        Ok(self.token_by_id(unsealed, txn, id).await?.filter(|found| !found.entry.is_used_up()))
-    }
-
-    /// Does the same as [`AccessControl::valid_token_by_id`], but also accepts a token whose last use was taken.
-    pub(crate) async fn token_by_id(
-        &self,
-        unsealed: &UnsealedKeys,
-        txn: &mut BarrierTxn,
-        id: &str,
-    ) -> Result<Option<ValidToken>> {
-        let hash = self.token_hash(unsealed, id).await?;
-        if !batch::is_batch(id) {
-            return self.token_with_parents(unsealed, txn, &hash).await;
-        }
-        let key = self.batch_key(unsealed).await?;
-        let mut token = batch::decrypt(&key, id);
-        if token.is_none() {
-            token = Box::pin(self.restored_batch_token(&key, txn, id)).await?;
-        }
-        let (entry, precision) = match token {
-            Some(token) => {
-                let present = self.mounts.namespaces.get(unsealed, NamespaceId::new(token.entry.namespace)).await?;
-                let is_same = present.is_some_and(|present| present.record().map(|own| own.uuid) == token.namespace);
-                (is_same.then_some(token.entry), Duration::ZERO)
-            }
-            // Vault and OpenBao note only the second in which a batch token was created.
-            None => (Box::pin(self.imported_batch_token(unsealed, id)).await?, Duration::from_secs(1)),
-        };
-        let Some(entry) = entry.filter(|entry| !self.is_expired(entry)) else { return Ok(None) };
-        let prefixes = self.revoked_prefixes(unsealed).await?;
-        let checked = self.check_parents(unsealed, txn, &prefixes, &entry, precision).await?;
-        Ok(checked.map(|(depth, sources)| ValidToken { hash, entry: Arc::new(entry), revision: 0, depth, sources }))
-    }
-
-    pub(crate) async fn token_with_parents(
-        &self,
-        unsealed: &UnsealedKeys,
-        txn: &mut BarrierTxn,
-        hash: &Hash,
-    ) -> Result<Option<ValidToken>> {
-        let prefixes = self.revoked_prefixes(unsealed).await?;
-        let key = keys::token(hash);
-        let found = self.tokens.get(self.state.replicated(), &unsealed.keyring, &key).await?;
-        let Some(found) = found else { return Ok(None) };
-        if self.is_expired(&found.record) || found.record.orphaning {
-            return Ok(None);
-        }
-        txn.expect_revision(&key, found.revision);
-        let VersionedRecord { record: entry, revision } = found;
-        let checked = self.check_parents(unsealed, txn, &prefixes, &entry, Duration::ZERO).await?;
-        Ok(checked.map(|(depth, sources)| ValidToken { hash: *hash, entry, revision, depth, sources }))
-    }
-
-    /// Returns the number of a token's parents, and its sources. Returns `None` if a parent is invalid, or if the token has
-    /// ended with its namespace, its prefix or its auth method. `precision` is that of the token's creation time.
-    async fn check_parents(
-        &self,
-        unsealed: &UnsealedKeys,
-        txn: &mut BarrierTxn,
-        prefixes: &RevokedPrefixes,
-        entry: &Entry,
-        precision: Duration,
-    ) -> Result<Option<(usize, SourceEntities)>> {
-        // The parents are of the same namespace or of its ancestors.
-        let namespace = self.mounts.namespaces.get(unsealed, NamespaceId::new(entry.namespace)).await?;
-        if namespace.is_none() || self.is_revoked_by_origin(unsealed, txn, prefixes, entry).await? {
-            return Ok(None);
-        }
-        let mut next = entry.parent;
-        let (mut depth, mut sources, mut child_namespace) = (0, SourceEntities::stored_in(entry), entry.namespace);
-        while let Some(hash) = next {
-            let key = keys::token(&hash);
-            let found = self.tokens.get(self.state.replicated(), &unsealed.keyring, &key).await?;
-            let Some(found) = found else { return Ok(None) };
-            depth += 1;
-            // A later token may have the same chosen id as the deleted parent of a batch token. It is not the parent.
-            let is_stranger = entry.batch && depth == 1 && found.record.created > entry.created.plus(precision);
-            if self.is_expired(&found.record) || is_stranger || depth >= limits::TOKEN_DEPTH_MAX {
-                return Ok(None);
-            }
-            txn.expect_revision(&key, found.revision);
-            // If the parent was revoked without its children, they are orphans, even before their records say so.
-            let is_orphaning = mark_if("parent-being-orphaned", found.record.orphaning);
-            if !is_orphaning && self.is_revoked_by_origin(unsealed, txn, prefixes, &found.record).await? {
-                return Ok(None);
-            }
-            sources.add_creator(&found.record, child_namespace);
-            child_namespace = found.record.namespace;
-            next = found.record.parent.filter(|_| !is_orphaning);
-        }
-        Ok(Some((depth, sources)))
-    }
-
-    fn is_expired(&self, entry: &Entry) -> bool {
-        plant!("late-expiry", return false);
-        entry.is_expired(self.time.for_access())
     }
 
     /// Checks the request against the caller's policies.
@@ -645,91 +430,6 @@ pub(crate) fn mount_aliases(mounts: &Mounts, mount: &Mount) -> MountAliases {
     }
 }
 
-/// Memory of a usual rule, which is the unit of weight in the [`AclCache`].
-const RULE_BYTES: usize = 256;
-
-/// Cache of combined rules, by the names of their policies.
-pub(crate) struct AclCache(Mutex<WeightedCache<Vec<String>, CompiledAcl>>);
-
-/// Combined rules.
-struct CompiledAcl {
-    /// Policies of two namespaces can have the same name and revision.
-    namespace: NamespaceId,
-    /// Revision of each policy. If one has changed, the rules are outdated.
-    revisions: Vec<u64>,
-    acl: Arc<Acl>,
-}
-
-impl AclCache {
-    pub(crate) fn clear(&self) {
-        self.0.lock().clear();
-    }
-
-    fn get(
-        &self,
-        namespace: NamespaceId,
-        prefix: &str,
-        names: &[String],
-        revisions: &[u64],
-        now: UnixTime,
-        layers: &[PolicyLayer<'_>],
-        value: &dyn Fn(usize, &str) -> Option<String>,
-    ) -> Arc<Acl> {
-        let is_plain = namespace.is_root() && prefix.is_empty();
-        let key;
-        let (names, prefix) = match is_plain {
-            true => (names, ""),
-            // Teams use the same names, and must not push each other's rules out. No policy's name has a capital.
-            false => {
-                key = [names, &[format!("Namespace {} {prefix}", namespace.number())]].concat();
-                (key.as_slice(), prefix)
-            }
-        };
-        if let Some(known) = self.0.lock().get(names)
-            && known.namespace == namespace
-            && known.acl.prefix() == prefix
-            && known.revisions == revisions
-            && known.acl.is_current(now)
-        {
-            return Arc::clone(&known.acl);
-        }
-        // Every request needs the lock, so the large policies of one caller are combined without it.
-        let acl = Arc::new(Acl::from_layers(layers, now, value).below(prefix));
-        let policies = layers.iter().flat_map(|layer| layer.policies);
-        // The names count too, because a token may name thousands of policies that do not exist.
-        let bytes = acl.template_bytes() + names.iter().map(|name| memory_of_text(name)).sum::<usize>();
-        // Adds one for the memory of the cache entry itself.
-        let rules = 1 + (policies.map(|policy| memory_of_rules(policy)).sum::<usize>() + bytes) / RULE_BYTES;
-        self.0.lock().insert(
-            names.to_vec(),
-            CompiledAcl { namespace, revisions: revisions.to_vec(), acl: Arc::clone(&acl) },
-            rules,
-        );
-        acl
-    }
-}
-
-impl AccessControl {
-    /// Takes one use of the caller's token, in a separate commit. `epoch` is that of the state which has the caller.
-    pub(crate) async fn consume_token_use(
-        &self,
-        unsealed: &UnsealedKeys,
-        caller: &Caller,
-        epoch: u64,
-        seals: bool,
-    ) -> Result<()> {
-        let mut txn = self.state.begin_in(unsealed, caller.namespace());
-        txn.raw_txn().bind_to_epoch(epoch);
-        if seals {
-            txn.raw_txn().allow_for_seal();
-        }
-        txn.expect_revision(&keys::token(&caller.hash), caller.revision);
-        let used = caller.entry.after_use(self.time.for_access(), limits::LAST_USE);
-        token_store::update(&mut txn, &caller.hash, &caller.entry, &used);
-        self.state.commit(txn).await
-    }
-}
-
 impl Core {
     /// Checks that the caller of a streamed response still has access, as far as this node knows. `granted` are the
     /// rules that have allowed the request.
@@ -748,18 +448,6 @@ impl Core {
         let (caller, namespace) =
             (caller.ok_or_else(Error::denied)?, self.unlocked_namespace(&unsealed, request).await?);
         access.recheck_policies(&unsealed, &namespace, &caller, granted, &asked, &[], aliases).await
-    }
-
-    /// Returns whether a request with this token can safely be repeated: the token has no limited number of uses, as
-    /// far as this node knows.
-    pub async fn has_unlimited_uses(&self, token: Option<&Secret>) -> bool {
-        let Some(id) = token else { return true };
-        let Ok(unsealed) = self.node.require_unsealed().await else { return false };
-        let mut txn = self.state.begin_in(&unsealed, NamespaceId::ROOT);
-        let mut load = Box::pin(self.access.token_by_id(&unsealed, &mut txn, id.danger_expose_text()));
-        let found =
-            Meter::new(&self.runtime, 0).run(Account { owner: Owner::Unchecked, caller: b"" }, load.as_mut()).await;
-        found.is_ok_and(|found| found.is_some_and(|found| found.entry.num_uses == 0))
     }
 
     /// Authorizes a request that needs no token, such as a login. If there is a token, it is ignored, because clients
@@ -811,32 +499,4 @@ fn no_route_error(request: &Request, source: &Source) -> Error {
         return Error::invalid(format!("no mount has the path \"{path}\" today: {remedy}"));
     }
     Error::NoRoute(format!("no handler for route \"{path}\". route entry not found."))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_without_policies_fill_the_cache() {
-        let cache = AclCache(Mutex::new(WeightedCache::new(100)));
-        for token in 0..50 {
-            let names = Vec::from_iter((0..100).map(|number| format!("{token}-{number}")));
-            cache.get(NamespaceId::ROOT, "", &names, &[], UnixTime(0), &[], &|_, _| None);
-        }
-        let bytes: usize = cache.0.lock().iter().flat_map(|(names, _)| names).map(|name| memory_of_text(name)).sum();
-        assert!(bytes <= 100 * RULE_BYTES, "{bytes}");
-    }
-
-    #[test]
-    fn the_cache_serves_others_while_it_combines_policies() {
-        let cache = AclCache(Mutex::new(WeightedCache::new(100)));
-        let policies = [Arc::new(Policy::parse("p", r#"path "{{identity.entity.id}}" { policy = "deny" }"#).unwrap())];
-        let value = |_: usize, _: &str| {
-            cache.get(NamespaceId::ROOT, "", &[], &[], UnixTime(0), &[], &|_, _| None);
-            Some("ann".to_string())
-        };
-        let layers = [PolicyLayer { prefix: "", policies: &policies }];
-        assert!(cache.get(NamespaceId::new(7), "", &[], &[], UnixTime(0), &layers, &value).denies("ann"));
-    }
 }

@@ -4,9 +4,11 @@
 //! The pipeline calls the endpoints in `api`. The steps are below `api`, so endpoints and background jobs use them too.
 //! [`crate`] has the table of these layers.
 
+mod acl_cache;
 pub(crate) mod audit;
 pub(crate) mod audit_changes;
 pub mod audit_devices;
+pub(crate) mod authenticate;
 pub(crate) mod authorize;
 pub mod batch_key;
 pub mod cors;
@@ -38,6 +40,7 @@ pub(crate) mod slow_log;
 pub(crate) mod source;
 pub(crate) mod source_entities;
 pub(crate) mod tenant_storage;
+mod token_uses;
 pub(crate) mod upgrades;
 pub(crate) mod wrap;
 

@@ -12,7 +12,7 @@ use x509_cert::der::asn1::{
 };
 use x509_cert::der::flagset::FlagSet;
 use x509_cert::der::oid::AssociatedOid;
-use x509_cert::der::{DateTime, Encode};
+use x509_cert::der::{DateTime, Decode, Encode};
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::certpolicy::PolicyInformation;
 use x509_cert::ext::pkix::crl::dp::DistributionPoint;
@@ -341,4 +341,12 @@ pub(super) fn encode_octets(bytes: &[u8]) -> Result<OctetString> {
 
 pub(super) fn encoding_error(error: x509_cert::der::Error) -> Error {
     Error::invalid(format!("could not encode the certificate: {error}"))
+}
+
+/// Returns the id of the issuer's key in the format of serial numbers.
+pub(super) fn authority_key_id(certificate: &[u8]) -> String {
+    let certificate = Certificate::from_der(certificate).ok();
+    let found = certificate.and_then(|it| it.tbs_certificate.get::<AuthorityKeyIdentifier>().ok().flatten());
+    let id = found.and_then(|(_, found)| found.key_identifier);
+    id.map(|id| format_key_id(id.as_bytes())).unwrap_or_default()
 }

@@ -17,15 +17,15 @@ use super::authority::{Authority, subject_key_id};
 use super::certificate::{OF_ISSUER, encode_octets, encode_time, encoding_error, issuer_extensions};
 use super::crl;
 use super::encoded::{self, CERTIFICATE_ISSUER, CERTIFICATE_SUBJECT, OriginalDer};
-use super::issuers::find_signing_issuer;
 use super::key_pair::{self, RsaSignatureForm, pem_body};
+use super::signing::find_signing_issuer;
 use crate::transit::encode_pem;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::{Call, der};
 use holdfast_base::runtime::{Pool, UnixTime};
 
 pub(super) async fn sign_self_issued_at_root(call: Call<'_>) -> Result<Response> {
-    let reference = super::issuers::requested_issuer(call.request)?;
+    let reference = super::signing::requested_issuer(call.request)?;
     sign_self_issued(call, &reference).await
 }
 

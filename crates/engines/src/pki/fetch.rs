@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use super::authority::{Authority, Issuer};
+use super::certificate::authority_key_id;
 use super::crl::{self, CrlKind};
-use super::issuers::authority_key_id;
 use super::store;
 use crate::transit::encode_pem;
 use holdfast_backend::Call;

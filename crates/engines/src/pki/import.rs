@@ -414,7 +414,7 @@ impl<'a> Certificates<'a> {
             if crl::is_issued_by(certificate, &self.authority.issuers[*id])? {
                 return Ok(Some(*id));
             }
-            let named = issuers::authority_key_id(certificate.der());
+            let named = super::certificate::authority_key_id(certificate.der());
             if named == format_key_id(&subject_key_id(&own.tbs_certificate)) {
                 by_key_id = Some(*id);
             }

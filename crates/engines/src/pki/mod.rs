@@ -2,6 +2,7 @@
 
 mod acme;
 mod authority;
+mod ca_certificates;
 mod certificate;
 mod chain;
 mod config;
@@ -16,6 +17,7 @@ mod import;
 mod issue;
 mod issuers;
 mod key_pair;
+mod keys;
 mod names;
 mod ocsp;
 mod output;
@@ -25,6 +27,7 @@ mod request_fields;
 mod role;
 mod routes;
 mod setting_fields;
+mod signing;
 mod store;
 mod subject;
 mod tidy;

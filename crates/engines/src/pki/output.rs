@@ -4,8 +4,8 @@ use serde_json::{Map, Value, json};
 use x509_cert::Certificate;
 
 use super::authority::{Issuer, format_serial};
+use super::certificate::authority_key_id;
 use super::encoded::OriginalDer;
-use super::issuers::authority_key_id;
 use super::key_pair::{PkiKeyPair, kind_name, pem_body};
 use crate::transit::encode_pem;
 use holdfast_backend::logical::{Request, Result};

@@ -14,9 +14,9 @@ pub(super) async fn object_names(path: &str, request: &Request, txn: &mut dyn Mo
     }
     let (reference, suffix) = match (split_reference(path, "issuer"), path.trim_end_matches('/')) {
         (Some((reference, suffix)), _) => (reference.to_string(), suffix),
-        (None, "root/sign-intermediate") => (super::issuers::requested_issuer(request)?, "/sign-intermediate"),
-        (None, "root/sign-self-issued") => (super::issuers::requested_issuer(request)?, "/sign-self-issued"),
-        (None, "sign-verbatim") => (super::issuers::requested_issuer(request)?, "/sign-verbatim"),
+        (None, "root/sign-intermediate") => (super::signing::requested_issuer(request)?, "/sign-intermediate"),
+        (None, "root/sign-self-issued") => (super::signing::requested_issuer(request)?, "/sign-self-issued"),
+        (None, "sign-verbatim") => (super::signing::requested_issuer(request)?, "/sign-verbatim"),
         _ => return Ok(None),
     };
     let all = Authority::load(txn).await?;

@@ -7,7 +7,7 @@ use super::request_fields::{
     KEY_BITS, KEY_IN_PATH, KEY_NAME, KEY_TYPE, LIST_FORMAT, NEXT, NEXT_ISSUER, NUMBER, OCSP_URLS, ROLE_IN_PATH,
     SIGNING, SIGNING_AUTHORITY, SIGNING_ROOT,
 };
-use super::{acme, config, cross_sign, fetch, issue, issuers, setting_fields, store, tidy};
+use super::{acme, ca_certificates, config, cross_sign, fetch, issue, issuers, keys, setting_fields, store, tidy};
 use holdfast_backend::endpoint::{Endpoint, Serve, serve};
 use holdfast_backend::fields::{AFTER, KEYS as NAMES, LIMIT};
 use holdfast_backend::logical::endpoint::{OperationHandler, delete, list, patch, read, update};
@@ -40,7 +40,7 @@ const OWN: &[Endpoint] = &[
         fields: joined![&[EXPORTED], AUTHORITY],
         verbs: &[operations_for_update(
             "Creates a CA that signs itself. A mount needs a CA first.",
-            serve!(issuers::generate_root, param(0)),
+            serve!(ca_certificates::generate_root, param(0)),
         )[0]
         .daily("Create a root CA")],
     },
@@ -48,13 +48,13 @@ const OWN: &[Endpoint] = &[
         path: "root/rotate/{exported}",
         about: ROOT,
         fields: AUTHORITY,
-        verbs: &operations_for_update("Creates a root CA.", serve!(issuers::rotate_root, param(0))),
+        verbs: &operations_for_update("Creates a root CA.", serve!(ca_certificates::rotate_root, param(0))),
     },
     Endpoint {
         path: "issuers/generate/root/{exported}",
         about: ROOT,
         fields: AUTHORITY,
-        verbs: &operations_for_update("Creates a root CA.", serve!(issuers::generate_root, param(0))),
+        verbs: &operations_for_update("Creates a root CA.", serve!(ca_certificates::generate_root, param(0))),
     },
     Endpoint {
         path: "intermediate/generate/{exported}",
@@ -62,7 +62,7 @@ const OWN: &[Endpoint] = &[
         fields: joined![&[EXPORTED], AUTHORITY],
         verbs: &[operations_for_update(
             "Creates a key and a CSR for an intermediate CA.",
-            serve!(issuers::generate_intermediate, param(0)),
+            serve!(ca_certificates::generate_intermediate, param(0)),
         )[0]
         .daily("Request an intermediate CA")],
     },
@@ -72,7 +72,7 @@ const OWN: &[Endpoint] = &[
         fields: AUTHORITY,
         verbs: &operations_for_update(
             "Creates a key and a CSR for an intermediate CA.",
-            serve!(issuers::generate_intermediate, param(0)),
+            serve!(ca_certificates::generate_intermediate, param(0)),
         ),
     },
     Endpoint {
@@ -121,7 +121,7 @@ const OWN: &[Endpoint] = &[
         fields: joined![SIGNING_AUTHORITY, &[ISSUER_REF]],
         verbs: &[operations_for_update(
             "Issues the certificate of an intermediate CA.",
-            serve!(issuers::sign_intermediate_at_root),
+            serve!(ca_certificates::sign_intermediate_at_root),
         )[0]
         .daily("Sign an intermediate CA")],
     },
@@ -131,7 +131,7 @@ const OWN: &[Endpoint] = &[
         fields: SIGNING_AUTHORITY,
         verbs: &operations_for_update(
             "Issues the certificate of an intermediate CA.",
-            serve!(issuers::sign_intermediate, param(0)),
+            serve!(ca_certificates::sign_intermediate, param(0)),
         ),
     },
     Endpoint {
@@ -159,7 +159,7 @@ const OWN: &[Endpoint] = &[
         fields: AUTHORITY,
         verbs: &operations_for_update(
             "Creates a CSR for an existing key.",
-            serve!(issuers::generate_intermediate, value("existing")),
+            serve!(ca_certificates::generate_intermediate, value("existing")),
         ),
     },
     Endpoint {
@@ -191,7 +191,7 @@ const OWN: &[Endpoint] = &[
         path: "keys",
         about: "Private keys of the issuers.",
         fields: &[],
-        verbs: &[list("Lists the keys.", serve!(issuers::list_keys))
+        verbs: &[list("Lists the keys.", serve!(keys::list_keys))
             .with_response_fields(&[NAMES, INFO])
             .with_item_path("key/{key_ref}")],
     },
@@ -201,7 +201,7 @@ const OWN: &[Endpoint] = &[
         fields: &[KEY_NAME, KEY_TYPE, KEY_BITS],
         verbs: &operations_for_update(
             "Creates a key and keeps its private part secret.",
-            serve!(issuers::generate_key, value(false)),
+            serve!(keys::generate_key, value(false)),
         ),
     },
     Endpoint {
@@ -210,14 +210,14 @@ const OWN: &[Endpoint] = &[
         fields: &[KEY_NAME, KEY_TYPE, KEY_BITS],
         verbs: &operations_for_update(
             "Creates a key and returns its private part. It is not shown again.",
-            serve!(issuers::generate_key, value(true)),
+            serve!(keys::generate_key, value(true)),
         ),
     },
     Endpoint {
         path: "keys/import",
         about: "Imports a private key without a certificate.",
         fields: &[BUNDLE, KEY_NAME],
-        verbs: &operations_for_update("Imports the private key.", serve!(issuers::import_key)),
+        verbs: &operations_for_update("Imports the private key.", serve!(keys::import_key)),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/revoke",
@@ -424,10 +424,9 @@ const OWN: &[Endpoint] = &[
         about: "A private key, by its id, by its name, or as `default`.",
         fields: &[KEY_IN_PATH, KEY_NAME],
         verbs: &[
-            read("Returns the name and type of the key.", serve!(issuers::read_key, param(0)))
-                .with_response_fields(ANY),
-            update("Changes the name of the key.", serve!(issuers::update_key, param(0))).with_response_fields(ANY),
-            delete("Deletes the key, unless an issuer uses it.", serve!(issuers::delete_key, param(0))),
+            read("Returns the name and type of the key.", serve!(keys::read_key, param(0))).with_response_fields(ANY),
+            update("Changes the name of the key.", serve!(keys::update_key, param(0))).with_response_fields(ANY),
+            delete("Deletes the key, unless an issuer uses it.", serve!(keys::delete_key, param(0))),
         ],
     },
     settings!("issuers", "The default issuer.", setting_fields::ISSUERS),

@@ -11,10 +11,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::authority::{Authority, format_serial};
-use super::certificate::{encoding_error, format_unix_seconds};
+use super::certificate::{authority_key_id, encoding_error, format_unix_seconds};
 use super::crl;
 use super::encoded::OriginalDer;
-use super::issuers::authority_key_id;
 use super::key_pair::PkiKeyPair;
 use crate::transit::encode_pem;
 use holdfast_backend::logical::list_page::ListPage;

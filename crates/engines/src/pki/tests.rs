@@ -697,7 +697,7 @@ fn a_root_names_its_own_key_as_that_of_its_issuer() {
     let root = response_data(mount.update("root/generate/internal", root));
     let read = x509_cert::Certificate::from_der(&pem_to_der(&root["certificate"])).expect("a certificate");
     let own = certificate::format_key_id(&authority::subject_key_id(&read.tbs_certificate));
-    assert_eq!(issuers::authority_key_id(&pem_to_der(&root["certificate"])), own);
+    assert_eq!(certificate::authority_key_id(&pem_to_der(&root["certificate"])), own);
 }
 
 /// Returns the number of the complete CRL, and the number of its entries.

@@ -122,12 +122,14 @@ pub(super) async fn replace(call: &mut Call<'_>, name: &str, url: &str, new: Rec
     let lists = crl_store::load_all(call).await?;
     let Some(old) = lists.by_name.get(name) else { return Ok(None) };
     // A CA may issue two lists within a second.
-    let is_newer = new.crl.begins > old.begins || new.crl.revoked.keys().any(|serial| !old.revoked.contains_key(serial));
+    let is_newer =
+        new.crl.begins > old.begins || new.crl.revoked.keys().any(|serial| !old.revoked.contains_key(serial));
     let is_signed = if is_newer { is_signed_by_role_ca(call.txn, &new).await? } else { Some(true) };
     // Nothing proves who has sent such a list, so it can revoke certificates, but bring none back.
     let der = match is_signed.is_none() && !has_tls(url) {
         true => {
-            let (stored, lists, name) = (crl_store::load_der(call.txn, name).await?, Arc::clone(&lists), name.to_string());
+            let (stored, lists, name) =
+                (crl_store::load_der(call.txn, name).await?, Arc::clone(&lists), name.to_string());
             let (size, der) = (stored.len() + new.der.len(), new.der.clone());
             let extend = move || lists.by_name.get(&name)?.extended_by(&stored, &der);
             call.offload.compute(size, extend).await.filter(|der| der.len() <= CERT_CRL_BYTES).map(Bytes::from)

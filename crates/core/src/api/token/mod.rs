@@ -16,7 +16,7 @@ use std::sync::Arc;
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext};
 use crate::api::token::lookup::accessor_of_hash;
-use crate::request::authorize::ValidToken;
+use crate::request::authenticate::ValidToken;
 use holdfast_backend::logical::endpoint::EndpointInfo;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::token::Role;
