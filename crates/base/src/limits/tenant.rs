@@ -21,7 +21,8 @@ pub const FREE_RECORD_BYTES: usize = DECODED_FACTOR * 64 * 1024;
 /// Bytes by which one request at a time may exceed the tenant's memory. It can read the largest record.
 pub const EXCESS_MEMORY_BYTES: usize = 128 * 1024 * 1024;
 
-/// Further bytes for revocations, locks and deletions, and as many again for the tokens of the root namespace.
+/// Further bytes for revocations, locks and deletions. The tokens of the root namespace have as many again for these
+/// requests, and for their others.
 pub const RESERVED_MEMORY_BYTES: usize = 32 * 1024 * 1024;
 
 /// The mounts of one namespace are decoded together. A large one is refused if all store more than the tenant's memory

@@ -36,6 +36,8 @@ pub enum Priority {
     Urgent,
     /// A request with a token of the root namespace. No request of the tenant can use up its reserve.
     Operator,
+    /// An urgent request with such a token. No bulk work of administrators can use up its reserve.
+    UrgentOperator,
     RootToken,
 }
 
@@ -92,6 +94,7 @@ impl RecordMemory {
             }),
             Priority::Urgent => take(EXCESS_MEMORY_BYTES + RESERVED_MEMORY_BYTES),
             Priority::Operator => take(EXCESS_MEMORY_BYTES + 2 * RESERVED_MEMORY_BYTES),
+            Priority::UrgentOperator => take(EXCESS_MEMORY_BYTES + 3 * RESERVED_MEMORY_BYTES),
             Priority::RootToken => return Ok(()),
         };
         held.shares.push(share.ok_or_else(|| io::Error::other(MemoryFull))?);
@@ -207,6 +210,7 @@ mod tests {
             (Priority::Ordinary, LIMIT + 1),
             (Priority::Urgent, EXCESS_MEMORY_BYTES + RESERVED_MEMORY_BYTES - 1),
             (Priority::Operator, RESERVED_MEMORY_BYTES),
+            (Priority::UrgentOperator, RESERVED_MEMORY_BYTES),
         ] {
             running.push(load(priority, 1, bytes).await.unwrap());
             assert!(load(priority, 1, 1).await.is_none(), "{priority:?}");

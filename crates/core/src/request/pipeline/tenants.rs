@@ -79,10 +79,12 @@ pub(super) fn slot_owner(state: &RequestState, caller: Option<&Caller>) -> Owner
 
 /// Returns how far a request may exceed the memory of the tenants whose records it loads.
 pub(super) fn memory_priority(target: &Target, caller: Option<&Caller>) -> Priority {
+    let is_urgent = target.marks().is_urgent || target.frees_space();
     match caller {
         Some(caller) if caller.entry.is_root() => Priority::RootToken,
+        Some(caller) if caller.namespace().is_root() && is_urgent => Priority::UrgentOperator,
         Some(caller) if caller.namespace().is_root() => Priority::Operator,
-        _ if target.marks().is_urgent || target.frees_space() => Priority::Urgent,
+        _ if is_urgent => Priority::Urgent,
         _ => Priority::Ordinary,
     }
 }
