@@ -15,7 +15,7 @@ use holdfast_base::runtime::net::Interface;
 use holdfast_base::runtime::{Pool, Runtime, path_advice};
 use holdfast_base::telemetry::{self, LogHandle, Metrics};
 use holdfast_config::{BindAddress, Config, Pem};
-use holdfast_raft::start;
+use holdfast_raft::data_dir;
 
 /// Stack of a runtime thread. With locked memory a whole stack counts as soon as it is used.
 const THREAD_STACK_BYTES: usize = 2 << 20;
@@ -165,7 +165,7 @@ async fn serve(args: ServerArgs, mut config: Config, rehearses: bool) -> Result<
         }
         check_is_directory(path, &runtime).await?;
         // This check comes before the server changes anything in the directory.
-        start::refuse_foreign_dir(&runtime, path).await.map_err(|error| error.to_string())?;
+        data_dir::refuse_foreign_dir(&runtime, path).await.map_err(|error| error.to_string())?;
         check_owner(path, args.restore.is_some(), &runtime).await?;
     }
     if rehearses {

@@ -60,7 +60,7 @@ pub(super) async fn write_snapshot(
     keep_free: u64,
     ancestors: Option<Ancestors>,
 ) -> Result<SnapshotFile> {
-    write_contents(core, Some(unsealed), open_checkpoint(core), path, keep_free).await
+    write_contents(core, Some(unsealed), open_checkpoint(core), path, keep_free, ancestors).await
 }
 
 /// Like [`write_snapshot`], for any state of this node. Without keys, the file cannot prove its origin.
@@ -70,6 +70,7 @@ pub(super) async fn write_contents(
     contents: impl Future<Output = Result<CheckpointReader>>,
     path: &Path,
     keep_free: u64,
+    ancestors: Option<Ancestors>,
 ) -> Result<SnapshotFile> {
     let path = BackupPath::new(core, path);
     let file = path.create(FileOptions { truncate: true, ..FileOptions::WRITE }).await?;

@@ -176,11 +176,11 @@ impl<'a> Destination<'a> {
         let listed: BTreeSet<UnixTime> = self.list().await?.snapshots.iter().map(|file| file.taken_at).collect();
         let mut txn = self.core.state.begin_job(self.unsealed, NamespaceId::ROOT, term);
         let mut ledger = self.load_ledger(&mut txn).await?;
-        let mut deleted = own.iter().map(|file| file.taken_at).filter(|time| !listed.contains(time)).peekable();
-        if deleted.peek().is_none() {
+        let deleted = Vec::from_iter(own.iter().map(|file| file.taken_at).filter(|time| !listed.contains(time)));
+        if deleted.is_empty() {
             return Ok(());
         }
-        deleted.for_each(|time| ledger.remove(&self.schedule.file_prefix, time));
+        deleted.into_iter().for_each(|time| ledger.remove(&self.schedule.file_prefix, time));
         txn.put_record(Ledger::key(self.unsealed, self.schedule), &ledger);
         self.core.state.commit(txn).await
     }

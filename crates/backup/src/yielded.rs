@@ -49,7 +49,7 @@ async fn save(core: &Core, path: &Path) -> Result<()> {
     let checkpoint = core.raft.checkpoint_at(applied).await.map_err(Error::Unavailable)?;
     let contents = async { Ok(CheckpointReader::open(&core.runtime.offload, checkpoint).await?) };
     let (disk, unfinished) = (core.raft.disk(), path.with_extension("unfinished"));
-    if let Err(error) = write_contents(core, keys.as_ref(), contents, &unfinished, 0).await {
+    if let Err(error) = write_contents(core, keys.as_ref(), contents, &unfinished, 0, None).await {
         // The next attempt overwrites the file if this fails.
         let _ = disk.remove(&unfinished).await;
         return Err(error);

@@ -25,7 +25,7 @@ fn status_with(cluster: &Cluster, field: &str) -> Value {
 }
 
 fn count_snapshots(directory: &Path) -> usize {
-    let names = std::fs::read_dir(directory).unwrap().map(|file| file.unwrap().file_name());
+    let names = std::fs::read_dir(directory).expect("a folder").map(|file| file.expect("a file").file_name());
     names.filter(|name| name.to_string_lossy().ends_with(".snap")).count()
 }
 

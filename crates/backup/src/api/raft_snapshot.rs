@@ -8,7 +8,6 @@ use crate::save::save_archive;
 use crate::undo;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::objects::ObjectKind;
 use holdfast_base::runtime::UnixTime;
 use holdfast_core::Core;
 use holdfast_core::api::endpoint::{Endpoint, EndpointContext, read, serve, update};

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::differences::Comparison;
-use super::objects::ObjectKind;
 use crate::log_archive::point;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::objects::ObjectKind;
 use holdfast_base::archive::ArchiveError;
 use holdfast_base::archive::pairs::PairReader;
 use holdfast_base::records::namespace::{NamespaceId, is_registry_key, split_namespace};

@@ -2,32 +2,29 @@
 
 use std::time::Duration;
 
-use serde_json::{Map, Value, json};
-use x509_cert::Certificate;
-use x509_cert::der::Decode;
+use serde_json::{Map, json};
 use x509_cert::der::asn1::SetOfVec;
-use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints, KeyUsage, KeyUsages, SubjectAltName};
+use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, KeyUsages, SubjectAltName};
 use x509_cert::name::Name;
 use x509_cert::request::{CertReqInfo, ExtensionReq};
 
-use super::authority::{Authority, Issuer, Key, USAGES, format_serial, subject_key_id};
+use super::authority::{Authority, Issuer};
 use super::certificate::{
     COMMON_NAME, CaConstraint as Kind, CertificateContent, SERIAL, Signer, Urls, ValidityPeriod, encode_alt_names,
-    encode_extension, encoding_error, format_key_id, format_unix_seconds, issue, key_id,
+    encode_extension, encoding_error, issue, key_id,
 };
 use super::chain::IssuerGraph;
 use super::constraints::{Constraints, remove_forbidden_names};
 use super::encoded::{self, CSR_SUBJECT, OriginalDer};
-use super::key_pair::{self, PkiKeyPair, RsaSignatureForm, kind_name};
+use super::key_pair::RsaSignatureForm;
 use super::keys::{add_key_fields, find_or_generate_key};
-use super::output::{OutputFormat, add_private_key};
+use super::output::OutputFormat;
 use super::role::Role;
 use super::signing::{find_signing_issuer, limit_to_issuer_validity, requested_issuer, sign_certificate};
 use super::subject::{self, ValidityBounds, requested_validity};
-use super::{crl, csr_extensions, names, parse_csr_field, store};
+use super::{csr_extensions, names, parse_csr_field, store};
 use holdfast_backend::Call;
 use holdfast_backend::logical::{Error, Request, Response, Result};
-use holdfast_base::runtime::{Pool, UnixTime};
 
 /// Creates a root CA and its key.
 pub(super) async fn generate_root(call: Call<'_>, exported: &str) -> Result<Response> {

@@ -1,31 +1,14 @@
 //! The private keys of CAs: generates, imports, renames and deletes them.
 
-use std::time::Duration;
-
 use serde_json::{Map, Value, json};
-use x509_cert::Certificate;
-use x509_cert::der::Decode;
-use x509_cert::der::asn1::SetOfVec;
-use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints, KeyUsage, KeyUsages, SubjectAltName};
-use x509_cert::name::Name;
-use x509_cert::request::{CertReqInfo, ExtensionReq};
 
-use super::authority::{Authority, Issuer, Key, USAGES, format_serial, subject_key_id};
-use super::certificate::{
-    COMMON_NAME, CaConstraint as Kind, CertificateContent, SERIAL, Signer, Urls, ValidityPeriod, encode_alt_names,
-    encode_extension, encoding_error, format_key_id, format_unix_seconds, issue, key_id,
-};
-use super::chain::IssuerGraph;
-use super::constraints::{Constraints, remove_forbidden_names};
-use super::encoded::{self, CSR_SUBJECT, OriginalDer};
-use super::key_pair::{self, PkiKeyPair, RsaSignatureForm, kind_name};
-use super::output::{OutputFormat, add_private_key};
-use super::role::Role;
-use super::subject::{self, ValidityBounds, requested_validity};
-use super::{crl, csr_extensions, names, parse_csr_field, store};
+use super::authority::{Authority, Key};
+use super::certificate::{format_key_id, key_id};
+use super::key_pair::{self, PkiKeyPair, kind_name};
+use super::output::add_private_key;
 use holdfast_backend::Call;
 use holdfast_backend::logical::{Error, Request, Response, Result};
-use holdfast_base::runtime::{Pool, UnixTime};
+use holdfast_base::runtime::Pool;
 
 pub(super) async fn list_keys(call: Call<'_>) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;

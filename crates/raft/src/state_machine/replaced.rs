@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 
 use super::{REPLACED_PREFIX, StateMachine};
 use crate::snapshot::{Checkpoint, CheckpointOrigin, CheckpointReader};
-use holdfast_base::archive::{FORMAT, HoldfastMeta, Meta, Writer, pairs};
+use holdfast_base::archive::{FORMAT, HoldfastMeta, Meta, Writer};
 use holdfast_base::limits::DISK_RESERVE;
 use holdfast_base::records::codec;
+use holdfast_base::records::key_text::put_record;
 use holdfast_base::records::plain::Init;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::Pool;
@@ -72,7 +73,7 @@ impl StateMachine {
         let file = disk.open(unfinished, FileOptions { truncate: true, ..FileOptions::WRITE }).await?;
         while let Some(from) = next {
             let page;
-            (page, next) = contents.write_page(from, Vec::new(), pairs::put_record).await?;
+            (page, next) = contents.write_page(from, Vec::new(), put_record).await?;
             let write = move || {
                 writer.write_state(&page);
                 writer

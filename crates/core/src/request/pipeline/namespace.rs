@@ -46,7 +46,7 @@ pub(super) fn is_for_root(core: &Core, request: &Request) -> bool {
     request.resolved_namespace.is_none()
         && !request.headers.contains_key(HEADER)
         && match path.split_once('/') {
-            Some((first, _)) if is_reserved(first) => RequestSubject::of_path(core, path).is_none(),
+            Some((first, _)) if is_reserved(first) => RequestSubject::of_path(&core.rows, path).is_none(),
             Some(_) => core.mounts.is_root_path(path),
             None => true,
         }
@@ -62,7 +62,7 @@ pub(super) async fn resolve(core: &Core, request: &Request, path: &str) -> Resul
     let scope = row.map(RowScope::of);
     let in_root = || Ok(Resolution { namespace: Namespace::ROOT, path: path.to_string(), refusal: None });
     if header.is_empty() || scope == Some(RowScope::IgnoresNamespace) {
-        let stays = row.is_some() && RequestSubject::of_path(core, path).is_none();
+        let stays = row.is_some() && RequestSubject::of_path(&core.rows, path).is_none();
         if stays || !core.replication.is_serving() || matches!(core.mounts.namespaces.is_empty().await, Ok(true)) {
             return in_root();
         }
@@ -93,7 +93,7 @@ async fn resolve_names(
         "" => core.mounts.split_path(unsealed, top, path).await?,
         _ => (top, path),
     };
-    let elsewhere = match RequestSubject::of_path(core, inner) {
+    let elsewhere = match RequestSubject::of_path(&core.rows, inner) {
         Some(subject) if !unknown.is_empty() => subject.find(core, unsealed, request, NamespaceSource::Unknown).await?,
         Some(subject) if inner == path => {
             subject.find(core, unsealed, request, NamespaceSource::Header(&named)).await?

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::Core;
+use crate::api::BuiltinRows;
 use crate::api::endpoint::Subject;
 use crate::request::namespaces::namespace_suffix;
 use crate::request::wrap;
@@ -37,11 +38,11 @@ pub(super) enum NamespaceSource<'a> {
 
 impl<'a> RequestSubject<'a> {
     /// Returns the subject for a path within a namespace.
-    pub(super) fn of_path(core: &Core, path: &'a str) -> Option<RequestSubject<'a>> {
+    pub(super) fn of_path(rows: &BuiltinRows, path: &'a str) -> Option<RequestSubject<'a>> {
         // The mount may trim a slash at the end, which happens after the namespace is chosen.
         let bare = path.trim_end_matches('/');
         let rest = bare.strip_prefix("sys/").or_else(|| bare.strip_prefix("auth/token/"))?;
-        let row = core.rows.find(bare)?.endpoint()?;
+        let row = rows.find(bare)?.endpoint()?;
         let kind = row.verbs.iter().find_map(|served| served.subject)?;
         // A list has no subject.
         if bare != path && row.find_handler(Operation::List).is_some() {
@@ -134,6 +135,7 @@ mod tests {
 
     #[test]
     fn old_and_new_paths_have_the_same_subject() {
+        let rows = BuiltinRows::new(&[]);
         for (path, subject) in [
             ("sys/revoke/db/1.a", Some((Subject::Lease, "db/1.a"))),
             ("sys/leases/revoke/db/1.a", Some((Subject::Lease, "db/1.a"))),
@@ -150,7 +152,7 @@ mod tests {
             ("sys/capabilities-self", None),
         ] {
             assert_eq!(
-                RequestSubject::of_path(core, path).map(|found| (found.kind, found.parameter)),
+                RequestSubject::of_path(&rows, path).map(|found| (found.kind, found.parameter)),
                 subject,
                 "{path}"
             );
