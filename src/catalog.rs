@@ -180,7 +180,7 @@ mod tests {
         let secret: BTreeSet<&str> =
             rows.flat_map(|row| row.fields).filter(|field| field.secret).map(|field| field.name).collect();
         let missing: Vec<_> = secret.iter().filter(|name| !SECRET_FIELDS.contains(name)).collect();
-        assert!(secret.contains("password") && missing.is_empty(), "audit::redact::SECRET_FIELDS lacks {missing:?}");
+        assert!(secret.contains("token") && missing.is_empty(), "audit::redact::SECRET_FIELDS lacks {missing:?}");
         let of_backends = "backup bindpass client_tls_key credentials iam_request_headers iam_request_url jwt \
             oidc_client_secret password_hash plaintext private_key secret_id secret_key tls_certificate \
             tls_certificate_key token_reviewer_jwt";

@@ -75,7 +75,7 @@ service:
 
 # Who may reach the API: namespaces with these labels ({ vault-access: "true" } if there are none here), and the one that Prometheus
 # runs in. Whom the servers may reach: a cloud's key management and object stores, the API server of Kubernetes, databases that they
-# make accounts for. Add 8200 for a transit seal, 636 for LDAP, 27017 for MongoDB, 15671 for RabbitMQ. An empty list allows none of them.
+# make accounts for. Add 8200 for a transit seal, 636 for LDAP, and the port of any other service. An empty list allows none of them.
 networkPolicy:
   enabled: true
   clients: {}

@@ -266,7 +266,7 @@ async fn a_secondary_keeps_its_data_when_it_copies_a_restored_primary() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_secondary_waits_for_an_operator_if_its_primary_has_lost_writes() {
-    let ((mut a, b, token), folder) = (sites().await, tempfile::tempdir().expect("a directory"));
+    let ((mut a, mut b, token), folder) = (sites().await, tempfile::tempdir().expect("a directory"));
     let (data, image) = (a.data.path().to_path_buf(), folder.path().join("image"));
     let replace = |from: &std::path::Path, to: &std::path::Path| {
         let _ = std::fs::remove_dir_all(to);
@@ -286,7 +286,8 @@ async fn a_secondary_waits_for_an_operator_if_its_primary_has_lost_writes() {
     for _ in 0..40 {
         a.write("other").await;
     }
-    let b = Site { node: b.node.restart_with(|_| {}).await, ..b };
+    std::sync::Arc::get_mut(&mut b.node).expect("the only handle").share.clone_from(&a.node.share);
+    b.node = b.node.restart_with(|_| {}).await;
     b.until(is_waiting).await;
     let status = b.status().await;
     assert_eq!((&status["merkle_root"], &status["promotable"]), (&content, &json!(true)), "{status}");

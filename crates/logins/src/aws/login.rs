@@ -12,9 +12,6 @@ use holdfast_backend::{Alias, Call, Effect, Login};
 
 pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
     let request = call.request;
-    if ["pkcs7", "identity", "signature"].iter().any(|field| request.data.contains_key(*field)) {
-        return Err(Error::invalid("logins by the identity of an EC2 instance are not supported: use the iam type"));
-    }
     let config = config::load(call.txn).await?;
     let question = signed_request::build_sts_query(request, &config)?;
     let Some(reply) = current_reply(call.told, &question) else { return Ok(Effect::Ask(question)) };

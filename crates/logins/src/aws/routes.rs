@@ -115,7 +115,7 @@ const OF_INSTANCES: &[Field] = &[
     Field::unsupported("disallow_reauthentication", NO_INSTANCES),
 ];
 const NO_INSTANCES: &str = "limits for EC2 instances are not supported: bind the role to IAM principals";
-const EC2_LOGIN: &str = "Refused: EC2 instances cannot log in by their identity.";
+const EC2_LOGIN: &str = "logins by the identity of an EC2 instance are not supported: use the iam type";
 const NO_ROTATION: &[Field] = &[
     Field::unsupported("rotation_period", NOT_ROTATED),
     Field::unsupported("rotation_policy", NOT_ROTATED),
@@ -150,9 +150,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 "The headers of the signed request: an object, or its base64. POST needs this.",
             )
             .secret(),
-            Field::new("pkcs7", FieldKind::Text, EC2_LOGIN).deprecated(),
-            Field::new("identity", FieldKind::Text, EC2_LOGIN).deprecated(),
-            Field::new("signature", FieldKind::Text, EC2_LOGIN).deprecated(),
+            Field::unsupported("pkcs7", EC2_LOGIN),
+            Field::unsupported("identity", EC2_LOGIN),
+            Field::unsupported("signature", EC2_LOGIN),
         ],
         verbs: &[update("Returns a token.", serve!(log_in)).without_authentication()],
     },

@@ -5,13 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_backend::logical::probe;
 use holdfast_backend::policy::aliases::PrimaryPath;
-use serde_json::json;
+use serde_json::Value;
 
 use super::rights::{ALL, guarded, is_denied};
 use super::{MountedEndpoint, NAME, Scope, Server, assert_none, fixture, list_mounted_endpoints, vault};
 
 fn primary_paths(place: &MountedEndpoint) -> Vec<PrimaryPath> {
     place.aliases.primary_paths(&place.pattern(), &[]).collect()
+}
+
+/// Returns a body that the row lets through to its function.
+fn required_fields(place: &MountedEndpoint) -> Value {
+    let required = place.fields().filter(|field| field.required);
+    required.map(|field| (field.name, field.values.first().copied().unwrap_or("1"))).collect()
 }
 
 /// Returns a path without the names of its parameters.
@@ -42,7 +48,7 @@ async fn rows_that_share_a_function_name_a_primary_path() {
     for place in places.iter().filter(|place| primary_paths(place).is_empty()) {
         for operation in guarded(place) {
             let path = server.path(place, NAME);
-            match probe::function_name(server.send(operation, &path, &server.root, json!({}))).await {
+            match probe::function_name(server.send(operation, &path, &server.root, required_fields(place))).await {
                 Some(name) => {
                     rows_by_function.entry((&place.mount, name)).or_default().extend([shape(&place.pattern())])
                 }
@@ -97,10 +103,10 @@ async fn check_denials(scope: Scope) {
             let excepted = server.token(&[("*", "deny"), (path.as_str(), ALL)]).await;
             for operation in guarded(place) {
                 checked += 1;
-                if !is_denied(&server.send(operation, &path, &denied, json!({})).await) {
+                if !is_denied(&server.send(operation, &path, &denied, required_fields(place)).await) {
                     faults.push(format!("{operation:?} {path} avoids a deny on {}", primary.path));
                 }
-                if probe::function_name(server.send(operation, &path, &excepted, json!({}))).await.is_none() {
+                if probe::function_name(server.send(operation, &path, &excepted, required_fields(place))).await.is_none() {
                     faults.push(format!("{operation:?} {path} cannot be the exception from a deny"));
                 }
             }

@@ -176,6 +176,9 @@ async fn an_option_is_obeyed_or_refused() {
                     let seen = admitted(place, sent, name);
                     let is_right = match text {
                         _ if is_user_data => seen == Ok(Some(json!(text))),
+                        _ if name == "read_snapshot_id" && is_in_query && place.row.path.starts_with("health") => {
+                            seen.is_err()
+                        }
                         _ if is_harmless => seen.is_ok(),
                         _ if !is_known => seen.is_err(),
                         // As in Vault, a write may leave the version of a key blank.

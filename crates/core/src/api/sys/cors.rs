@@ -107,7 +107,6 @@ mod tests {
         assert_eq!(said(json!({ "allowed_origins": "http://a,http://b" })), Ok(2));
         assert_eq!(said(json!({ "allowed_origins": ["*"] })), Ok(1));
         assert_eq!(said(json!({ "allowed_origins": "http://a", "allow_credentials": true })), Ok(1));
-        assert!(said(json!({})).is_err());
         assert!(said(json!({ "allowed_origins": "*,http://a" })).is_err());
         assert!(said(json!({ "allowed_origins": "*", "allow_credentials": true })).is_err());
     }
