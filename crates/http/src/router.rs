@@ -104,7 +104,7 @@ impl RequestHead {
                 (self.parse_write_body(headers, body)?, query)
             }
             // Broken JSON may contain an option.
-            Operation::Delete if body.starts_with(b"{") => (query, fields::parse_body(body, self.is_form)?),
+            Operation::Delete if body.contains(&b'{') => (query, fields::parse_body(body, self.is_form)?),
             _ => (query, fields::parse_body(body, self.is_form).unwrap_or_default()),
         };
         // A recovery takes its fields in both places.

@@ -20,6 +20,11 @@ fn a_device_must_work_on_each_node_that_answers() {
     let (active, standby) = (cluster.active_index(), cluster.standby_index());
     // This path leads each node to its own file, as on separate machines.
     let own = json!({ "file_path": "/proc/self/cwd/logs/audit.log" });
+    for node in &cluster.nodes {
+        let logs = cluster.folder.path().join(format!("logs-{}", node.name));
+        std::fs::create_dir(&logs).expect("a folder");
+        std::os::unix::fs::symlink(logs, node.folder.join("logs")).expect("a link");
+    }
     let obstacle = cluster.nodes[standby].folder.join("logs/audit.log");
     std::fs::create_dir_all(&obstacle).expect("a folder");
     let name = cluster.nodes[standby].name.clone();

@@ -84,7 +84,10 @@ fn an_option_in_the_wrong_place_changes_nothing() {
         ("DELETE", "sys-kv/sys/a?dry_run=true", ""),
         ("DELETE", "secret/metadata/a", r#"{"dry_run": true}"#),
         ("DELETE", "secret/metadata/a", "{dry_run: true}"),
+        ("DELETE", "secret/metadata/a", "\n{\"dry_run\": true,}"),
         ("DELETE", "secret/data/a?version=1", ""),
+        ("PUT", "secret/data/a?version=1", r#"{"data": {"v": 3}}"#),
+        ("PUT", "auth/token/create?ttl=1m", r#"{"ttl": "2h"}"#),
         ("PUT", "secret/data/a?cas=1", r#"{"data": {"v": 3}}"#),
         ("PUT", "secret/data/a", r#"{"data": {"v": 3}, "cas": 1}"#),
         ("PUT", "secret/data/a?recover_snapshot_id=a&dry_run=", ""),
@@ -107,7 +110,9 @@ fn rules_judge_an_option_in_the_wrong_place_and_the_default_of_a_blank() {
     server.post("sys/auth/approle", json!({ "type": "approle" }));
     server.post("secret/data/a", json!({ "data": { "v": 1 } }));
     let policy = r#"path "secret/data/a" { capabilities = ["read"] denied_parameters { version = [] } }
-        path "auth/approle/role/a" { capabilities = ["create"] denied_parameters { token_type = ["default"] } }"#;
+        path "auth/approle/role/a" { capabilities = ["create"] denied_parameters { token_type = ["default"] } }
+        path "sys/mounts/secret/tune" { capabilities = ["update"] denied_parameters { listing_visibility = ["hidden"] } }
+        path "auth/token/create" { capabilities = ["update"] denied_parameters { type = ["batch"] } }"#;
     server.post("sys/policies/acl/limited", json!({ "policy": policy }));
     let made = server.request("POST", "auth/token/create", "root", r#"{"policies": ["limited"]}"#).ok();
     let token = made["auth"]["client_token"].as_str().expect("a token");
@@ -116,6 +121,8 @@ fn rules_judge_an_option_in_the_wrong_place_and_the_default_of_a_blank() {
         ("GET", "secret/data/a", r#"{"version": 1}"#, 403),
         ("PUT", "auth/approle/role/a", r#"{"token_type": ""}"#, 403),
         ("PUT", "auth/approle/role/a", r#"{"token_type": "service"}"#, 204),
+        ("PUT", "sys/mounts/secret/tune", r#"{"listing_visibility": ""}"#, 403),
+        ("PUT", "auth/token/create", r#"{"type": ""}"#, 200),
     ] {
         assert_eq!(server.request(method, path, token, body).status, status, "{method} {path} {body}");
     }

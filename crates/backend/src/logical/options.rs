@@ -33,8 +33,8 @@ pub fn join_misplaced(
     let mut names = Vec::new();
     for (name, value) in misplaced {
         match (joins(&name), data.get(&name)) {
-            (false, Some(_)) => continue,
-            (false, None) => {}
+            (false, Some(own)) if text(own) == text(&value) => continue,
+            (false, _) => {}
             (true, Some(own)) if text(own) != text(&value) => return Err(Error::field(&name, "give it only once")),
             (true, Some(_)) => {}
             (true, None) => drop(data.insert(name.clone(), value)),

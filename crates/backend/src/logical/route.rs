@@ -364,7 +364,8 @@ impl Field {
         self
     }
 
-    /// Also allows the empty text, which stock clients send for a field that their user has left out.
+    /// Also allows the empty text, which stock clients send for a field that their user has left out. Policies take it
+    /// for the default, or else for the first listed value.
     pub const fn or_blank(mut self) -> Field {
         self.takes_blank = true;
         self

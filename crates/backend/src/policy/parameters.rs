@@ -136,7 +136,11 @@ impl Parameters {
             return Some(false);
         }
         let field = fields.iter().find(|field| field.name == name);
-        let default = field.filter(|field| field.takes_blank && value == "").and_then(Field::default_as_json);
+        let default = field.filter(|field| field.kind == FieldKind::Text && value == "").and_then(|field| {
+            field
+                .default_as_json()
+                .or_else(|| field.values.first().filter(|_| field.takes_blank).map(|it| (*it).into()))
+        });
         let meant = default.or_else(|| meaning_of_blank(field?, value, fields));
         // A rule may forbid one name of a field in order to limit the values under the other name.
         let has_own_limit = is_named || self.denied.contains_key(name);

@@ -309,7 +309,10 @@ impl Backup {
 
     /// Reads the origin of the snapshot with which the backup begins.
     pub(crate) async fn origin(&self) -> Result<BackupOrigin> {
-        Ok(read_head(self.open_snapshot(HEAD_BYTES).await?).await?.1)
+        match read_head(self.open_snapshot(HEAD_BYTES).await?).await {
+            Err(damage @ Error::Invalid(_)) => Err(self.describe_damage(&damage).await),
+            head => Ok(head?.1),
+        }
     }
 
     async fn open_snapshot(&self, bytes_max: u64) -> Result<BoxStream<'static, Result<bytes::Bytes>>> {

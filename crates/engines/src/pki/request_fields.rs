@@ -160,7 +160,9 @@ pub(super) const AUTHORITY: &[Field] = joined![
 ];
 
 pub(super) const SIGNING_ROOT: &[Field] = &[
-    Field::new("certificate", FieldKind::Text, "The root certificate, PEM.").multiline().required(),
+    Field::new("certificate", FieldKind::Text, "The root certificate, PEM.")
+        .multiline()
+        .required_with("certificate could not be PEM-decoded"),
     Field::new(
         "require_matching_certificate_algorithms",
         FieldKind::Flag,

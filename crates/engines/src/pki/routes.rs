@@ -645,7 +645,8 @@ const OWN: &[Endpoint] = &[
                 .multiline(),
             Field::new("private_key", FieldKind::Text, "Private key of the certificate, PEM.")
                 .multiline()
-                .required_with("Must have private key to revoke via the /revoke-with-key path.")
+                .required()
+                .checked_by_function()
                 .secret(),
         ],
         verbs: &operations_for_revocation(serve!(store::revoke, value(true))),

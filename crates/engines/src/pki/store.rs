@@ -218,7 +218,9 @@ pub(super) async fn revoke(call: Call<'_>, with_key: bool) -> Result<Response> {
         (None, None) => return Err(Error::invalid(format!("certificate with serial {number} not found."))),
     };
     if with_key {
-        let text = request.required_text("private_key")?;
+        // Vault names a missing certificate first.
+        let missing = || Error::invalid("Must have private key to revoke via the /revoke-with-key path.");
+        let text = text("private_key")?.ok_or_else(missing)?;
         let block = pem::parse(text).map_err(|_| Error::field("private_key", "expected a private key in PEM"))?;
         let shown = PkiKeyPair::from_pem(&block, call.entropy, call.now)?.public_key_info()?;
         let certificate = Certificate::from_der(&stored.der()).map_err(encoding_error)?;

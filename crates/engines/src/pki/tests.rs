@@ -544,8 +544,7 @@ fn a_foreign_root_is_cross_signed() {
     assert!(key_pair::is_signed(key, algorithm, &text, after.signature.raw_bytes()));
     let leaf = response_data(mount.update("issuer/root/issue/web", json!({ "common_name": "a.example.com" })));
     for (body, reason) in [
-        (json!({}), "missing certificate"),
-        (json!({ "certificate": "text" }), "PEM"),
+        (json!({}), "PEM"),
         (json!({ "certificate": leaf["certificate"] }), "not a CA"),
         (json!({ "certificate": signed["certificate"] }), "not self-issued"),
         (

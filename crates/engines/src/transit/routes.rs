@@ -162,11 +162,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "derive-key/{name}",
         about: "Creates a key by key agreement with another party (ECDH).",
         fields: &[
-            Field::new("base_key_name", FieldKind::Text, "Name of the own ECDSA key.").names_from("keys").required(),
-            Field::new("base_key_version", FieldKind::Integer, "Version of the own key; 0 for the latest."),
             Field::new("peer_public_key", FieldKind::Text, "Public key of the other party, PEM.")
                 .multiline()
                 .required_with("peer public key not provided"),
+            Field::new("base_key_name", FieldKind::Text, "Name of the own ECDSA key.").names_from("keys").required(),
+            Field::new("base_key_version", FieldKind::Integer, "Version of the own key; 0 for the latest."),
             Field::new("derived_key_type", FieldKind::Text, "Type of the new key, which must be a cipher.")
                 .one_of(CIPHERS)
                 .refused_with(UNKNOWN_TYPE),
@@ -475,7 +475,7 @@ const TYPES: &[&str] = &[
     "hmac",
 ];
 const HASH_NAMES: &[&str] =
-    &["none", "sha1", "sha2-224", "sha2-256", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384", "sha3-512"];
+    &["sha2-256", "none", "sha1", "sha2-224", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384", "sha3-512"];
 const TYPE: Field = Field::new(
     "type",
     FieldKind::Text,

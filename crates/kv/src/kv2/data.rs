@@ -223,6 +223,10 @@ fn add_version(
 
 /// Reads the field `options.cas`: the number of the version that must be the latest.
 fn parse_cas(request: &Request) -> Result<Option<i64>> {
+    // The row has this option for its reads. Here its sender means a check-and-set.
+    if request.misplaced.iter().any(|name| name == "version") {
+        return Err(Error::field("version", "a write does not have the option: send cas in options"));
+    }
     let Some(options) = request.map("options").map_err(|_| not_object_error("options"))? else { return Ok(None) };
     let parsed = match options.get("cas") {
         None => return Ok(None),

@@ -106,7 +106,10 @@ async fn check_denials(scope: Scope) {
                 if !is_denied(&server.send(operation, &path, &denied, required_fields(place)).await) {
                     faults.push(format!("{operation:?} {path} avoids a deny on {}", primary.path));
                 }
-                if probe::function_name(server.send(operation, &path, &excepted, required_fields(place))).await.is_none() {
+                if probe::function_name(server.send(operation, &path, &excepted, required_fields(place)))
+                    .await
+                    .is_none()
+                {
                     faults.push(format!("{operation:?} {path} cannot be the exception from a deny"));
                 }
             }

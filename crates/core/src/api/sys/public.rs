@@ -196,7 +196,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 FieldKind::Text,
                 "`prometheus`, `openmetrics` or `json`; by default the format in the header `Accept`, else JSON.",
             )
-            .one_of(&["prometheus", "openmetrics", "json"])
+            .one_of(&["json", "prometheus", "openmetrics"])
             .or_blank(),
             Field::new(
                 "sealedok",

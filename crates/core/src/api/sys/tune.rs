@@ -33,7 +33,7 @@ const CONFIG: &[Field] = &[
         FieldKind::Text,
         "`unauth` makes the mount visible to callers without a token; `hidden` or an empty text hides it.",
     )
-    .one_of(&["unauth", "hidden"])
+    .one_of(&["hidden", "unauth"])
     .or_blank()
     .checked_by_function(),
     Field::new("passthrough_request_headers", FieldKind::List, "Request headers that are passed to the engine."),
