@@ -29,7 +29,7 @@ pub(super) async fn reload(node: &Node, log: &LogHandle, config: Result<Config, 
                 tracing::error!(%error, "could not reload the listeners: the old ones stay");
                 failures.push("the listeners");
             }
-            if let Err(error) = node.apply_headers(&config) {
+            if let Err(error) = node.http.set_headers(&listeners) {
                 tracing::error!(%error, "could not reload custom_response_headers: the old headers stay");
                 failures.push("custom_response_headers");
             }
@@ -62,15 +62,6 @@ pub(super) async fn reload(node: &Node, log: &LogHandle, config: Result<Config, 
 }
 
 impl Node {
-    /// Sets the custom headers of a configuration that was read again.
-    ///
-    /// # Errors
-    /// The error names the listener and the header.
-    fn apply_headers(&self, config: &Config) -> Result<(), holdfast_http::ListenError> {
-        let headers: Vec<_> = config.listeners.iter().map(|listener| listener.response_headers.as_slice()).collect();
-        self.http.set_headers(&headers)
-    }
-
     /// Reopens all audit files after a log rotation.
     pub fn reopen_audit(&self) {
         self.core.reopen_audit();

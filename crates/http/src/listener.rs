@@ -277,16 +277,17 @@ impl Server {
             staged.push((running, tls, read, position));
         }
         for (running, tls, read, position) in staged {
-            let (before, _) = tls.settings();
+            let ((before, _), earlier_cas) = (tls.settings(), tls.client_cas());
             tls.activate(read);
             running.record_certificate_expiry();
             if let Some(position) = position {
                 running.is_watched.store(watched.contains(&position), Ordering::Relaxed);
             }
             // An open connection would keep a client in that the new rules refuse.
-            let (after, _) = tls.settings();
+            let ((after, _), cas) = (tls.settings(), tls.client_cas());
             if (listener::Tls { cert_file: after.cert_file.clone(), key_file: after.key_file.clone(), ..before })
                 != after
+                || earlier_cas.iter().any(|ca| !cas.contains(ca))
             {
                 self.connections.stop_listener(running.number);
             }
@@ -306,16 +307,18 @@ impl Server {
         std::future::pending().await
     }
 
-    /// Replaces the operator's headers, in the order of the configuration; all listeners or none.
+    /// Replaces the operator's headers; all listeners or none.
     ///
     /// # Errors
     /// The error names the listener and the header.
-    pub fn set_headers(&self, headers: &[&[(StatusPattern, String, String)]]) -> Result<(), ListenError> {
-        let parse = |(running, headers): (&Arc<RunningListener>, &&[_])| {
-            headers::parse(headers).map_err(|name| ListenError::Header { address: running.address.to_string(), name })
-        };
-        let parsed: Vec<_> = self.listeners.iter().zip(headers).map(parse).collect::<Result<_, _>>()?;
-        for (running, custom) in self.listeners.iter().zip(parsed) {
+    pub fn set_headers(&self, configured: &[ListenerOptions]) -> Result<(), ListenError> {
+        let mut parsed = Vec::new();
+        for (running, position) in self.listeners.iter().zip(self.find_positions(configured)) {
+            let Some(position) = position else { continue };
+            let invalid = |name| ListenError::Header { address: running.address.to_string(), name };
+            parsed.push((running, headers::parse(&configured[position].headers).map_err(invalid)?));
+        }
+        for (running, custom) in parsed {
             running.app.service.headers.set_custom(custom);
         }
         Ok(())

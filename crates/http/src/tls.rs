@@ -149,6 +149,10 @@ impl Tls {
         Err(TlsError::Content { key: "tls_cert_file", path: options.cert_file.clone(), reason })
     }
 
+    pub(crate) fn client_cas(&self) -> Vec<CertificateDer<'static>> {
+        self.certificates().client_cas.map(|(_, cas)| cas).unwrap_or_default()
+    }
+
     /// Loads the files whenever their certificates change, and then calls `renewed`. `listener` is for the log.
     pub(crate) async fn watch(
         &self,

@@ -129,7 +129,10 @@ impl Driver {
             if let Some(active) = self.active_node().await {
                 answer = self.call(active, Method::POST, CHANGE_PATH, None).await;
             }
-            if answer.as_ref().is_some_and(|answer| answer.status == 204) {
+            // A second error would name the nodes that have not confirmed it.
+            let is_unchanged =
+                |errors: &Value| errors[1].is_null() && errors[0].to_string().contains("nothing to change");
+            if answer.as_ref().is_some_and(|answer| answer.status == 204 || is_unchanged(&answer.body["errors"])) {
                 return Ok(());
             }
             if tokio::time::Instant::now() > self.extended_deadline(end) {

@@ -445,8 +445,8 @@ fn to_rfc822(rfc3339: &str) -> String {
     }
 }
 
-const CLUSTER_SEALED: &str = "The whole cluster is sealed. To lift the seal, enter the unseal or recovery keys with \
-    \"operator unseal\"; if there are none, restart a node. \"operator seal -node\" seals only one node.";
+const CLUSTER_SEALED: &str = "The whole cluster is sealed; \"operator seal -node\" seals only one node. To lift the seal, \
+    enter the unseal or recovery keys with \"operator unseal\". If there are none, restart a node.";
 
 const AUTO: &str = "Auto Unseal Options";
 pub(super) const DEFAULT_SHARES: i64 = 5;

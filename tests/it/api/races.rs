@@ -574,7 +574,7 @@ async fn a_restore_delays_only_the_expiries_before_it() {
     skipped.fetch_add(5 * 60, Ordering::SeqCst);
     wait_until("the later leases end", async || count_stored(&later).await == 0).await;
     assert_eq!(count_stored(&held).await, held.len());
-    end_pause(&node, &skipped).await;
+    end_pause(node.core(), &skipped).await;
     wait_until("the held leases end", async || count_stored(&held).await == 0).await;
 }
 
@@ -589,7 +589,7 @@ async fn a_restore_delays_the_rollback_of_a_change_that_was_under_way() {
     // Nothing may happen in three rounds of the job.
     tokio::time::sleep(3 * node.core().runtime.limits.job_pause).await;
     assert_eq!(count_calls(&iam, "DeleteUser"), 0);
-    end_pause(&node, &skipped).await;
+    end_pause(node.core(), &skipped).await;
     wait_until("the user is deleted", async || count_calls(&iam, "DeleteUser") > 0).await;
 }
 

@@ -95,7 +95,7 @@ async fn a_restore_pauses_the_expiry_of_its_leases_and_scheduled_rotations() {
     assert!(!is_accepted(&node, &token).await);
     assert_eq!((version(&node).await, signing_key(&node).await), (json!(1), first_key.clone()));
 
-    end_pause(&node, &skipped).await;
+    end_pause(node.core(), &skipped).await;
     wait_until("the held lease ends", async || !node.has_key_with(&held).await).await;
     assert_ne!(signing_key(&node).await, first_key);
     let (node, _) = restart_at(node, 65).await;

@@ -36,10 +36,11 @@ fn is_served(connection: &mut Connection) -> bool {
 fn each_tls_setting_is_applied_or_named() {
     let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let (folder, [first, second]) = (cluster.folder.path().join("tls"), ["first", "second"].map(TestCa::new));
-    first.write_files(&folder, "first");
-    let ca = second.write_files(&folder, "second");
-    let files =
-        |name: &str| format!("tls_cert_file = \"{0}.crt\"\n tls_key_file = \"{0}.key\"\n", folder.join(name).display());
+    first.write_files(&folder.join("first"), "first");
+    let ca = second.write_files(&folder.join("second"), "second");
+    let files = |name: &str| {
+        format!("tls_cert_file = \"{0}/vault.crt\"\n tls_key_file = \"{0}/vault.key\"\n", folder.join(name).display())
+    };
     let port = cluster.add_listener(&files("first"));
     let node = &mut cluster.nodes[0];
     let original = std::fs::read_to_string(node.config_path()).expect("a file");
@@ -62,7 +63,7 @@ fn each_tls_setting_is_applied_or_named() {
         (files("first") + &required, None, None),
         (files("first") + "tls_min_version = \"tls13\"", None, None),
         (files("first") + suite, None, None),
-        (files("missing"), Some("missing.crt"), Some(&first)),
+        (files("missing"), Some("missing/vault.crt"), Some(&first)),
         ("tls_disable = true".to_string(), Some("tls_disable has changed"), Some(&first)),
     ] {
         reload(original.clone(), None);
@@ -74,5 +75,12 @@ fn each_tls_setting_is_applied_or_named() {
             (is_served(&mut open) == served.is_some()).then_some(())
         });
     }
+    let with_ca = original.replace(&files("first"), &format!("{}tls_client_ca_file = {ca:?}", files("first")));
+    reload(with_ca.clone(), None);
+    let mut open = connect(port, &first);
+    assert!(is_served(&mut open));
+    std::fs::write(&ca, first.pem()).expect("a file");
+    reload(with_ca, None);
+    poll_until("the removal of a client CA ends an open connection", 30, || (!is_served(&mut open)).then_some(()));
     reload(original.replace(&format!(":{port}\""), ":1\""), Some("it was removed or changed"));
 }

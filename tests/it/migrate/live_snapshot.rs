@@ -151,13 +151,12 @@ fn the_aws_engine_of_a_real_vault() {
     });
 }
 
-/// Runs the cluster's node in this process during `check`, with a clock that is past the pause after a restore.
+/// Runs the cluster's node in this process during `check`, after the pause that follows a restore.
 fn after_restore_pause(cluster: &mut Cluster, check: impl FnOnce()) {
     cluster.nodes[0].terminate();
     let tokio = tokio::runtime::Runtime::new().expect("a runtime");
+    let (runtime, skipped) = crate::support::clock::skipping_runtime();
     let node = tokio.block_on(async {
-        let (runtime, skew) = crate::support::clock::skewed_runtime();
-        skew.store(16 * 60, std::sync::atomic::Ordering::SeqCst);
         let variables = NO_METADATA.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
         let config = holdfast_config::load(&runtime.disk, &[cluster.nodes[0].config_path()], &variables, &[]).await;
         let tuning =
@@ -165,6 +164,7 @@ fn after_restore_pause(cluster: &mut Cluster, check: impl FnOnce()) {
         server::Node::start(config.expect("a configuration"), runtime, tuning).await.expect("the node starts")
     });
     cluster.unseal(&cluster.nodes[0]);
+    tokio.block_on(crate::support::clock::end_pause(node.core(), &skipped));
     check();
     tokio.block_on(node.shutdown());
 }

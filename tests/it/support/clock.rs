@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use holdfast_base::runtime::clock::ClockSource;
 use holdfast_base::runtime::{Clock, Runtime, UnixTime};
+use holdfast_core::Core;
 
-use super::{LocalNode, wait_until};
+use super::wait_until;
 
 /// A clock that is ahead by a number of seconds.
 struct SkewedClock(Clock, Arc<AtomicU64>);
@@ -48,9 +49,9 @@ pub fn skipping_runtime() -> (Runtime, Arc<AtomicU64>) {
 }
 
 /// Lets time pass on a node with a [`skipping_runtime`], until the pause after its restore has ended.
-pub async fn end_pause(node: &LocalNode, skipped: &AtomicU64) {
+pub async fn end_pause(core: &Core, skipped: &AtomicU64) {
     wait_until("the pause ends", async || {
-        let is_over = node.core().node.restore_pause().await.expect("a readable state").is_none();
+        let is_over = core.node.restore_pause().await.expect("a readable state").is_none();
         skipped.fetch_add(if is_over { 0 } else { 5 * 60 }, Ordering::SeqCst);
         is_over
     })

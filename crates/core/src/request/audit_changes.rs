@@ -134,7 +134,7 @@ impl Core {
         // The end of an override is an operator's command. A missing stanza may be an emptied file.
         if wanted.is_empty() && !present.devices.is_empty() {
             return Err(
-                "no audit device would be left: enable another one first, or restart the node to end auditing".into()
+                "no audit device would be left: enable another one and unseal first, or restart the node to end auditing".into()
             );
         }
         // A node without a working device has nothing to lose, and its operator needs any way out.

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
 use serde_json::json;
 
 use super::{all_open, change_seal, init, is_open, opened_by, reload, restart_all, rewrite, seal_of, started};
@@ -55,7 +54,8 @@ fn a_node_does_not_join_a_discovered_cluster_with_another_key() {
     });
 
     // The node joins when the cluster has moved to its key.
-    cluster.nodes[0].signal(Signal::HUP);
+    reload(&cluster.nodes[..1]);
+    change_seal(&cluster).ok();
     all_open(&cluster);
 }
 

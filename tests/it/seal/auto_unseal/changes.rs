@@ -115,6 +115,7 @@ fn a_request_asks_the_nodes_and_an_absent_one_blocks_only_a_deletion() {
     let (first, both) = (numbered(1), numbered(1) + &numbered(2));
     let mut cluster = started(3, &first, &[]);
     init(&mut cluster);
+    assert_contains_all(&change_seal(&cluster).status_and_body(), &["400", "nothing to change", "SIGHUP"]);
     let (active, forgotten) = (cluster.active_index(), cluster.standby_index());
     let others: Vec<usize> = (0..3).filter(|node| *node != forgotten).collect();
     others.iter().for_each(|node| replace_stanza(&cluster.nodes[*node], &first, &both));
@@ -192,6 +193,39 @@ fn shares_at_a_standby_migrate_to_another_seal_and_to_shares() {
     reload(&cluster.nodes);
     enter_for_migration(&cluster, standby);
     cluster.nodes.iter().for_each(|node| opened_by(node, "shamir"));
+}
+
+#[test]
+fn a_migration_asks_the_nodes_that_are_prepared_for_one() {
+    let cluster = Cluster::start_ready(2);
+    let (active, standby) = (cluster.active(), &cluster.nodes[cluster.standby_index()]);
+    let other_key = SEAL.replace("abab", "cdcd");
+    replace_stanza(active, "cluster_name ", &format!("{SEAL}\ncluster_name "));
+    replace_stanza(standby, "cluster_name ", &format!("{other_key}\ncluster_name "));
+    enter_for_migration(&cluster, active);
+    active.wait_for_log(&["the seal was not changed", &standby.name]);
+    assert_eq!(seal_of(active).0, "shamir");
+    replace_stanza(standby, &other_key, "");
+    wait_for_flag(active, "fully_wrapped", true);
+}
+
+#[test]
+fn no_key_is_replaced_by_the_way_while_a_node_is_absent() {
+    let mut cluster = started(3, SEAL, &[]);
+    init(&mut cluster);
+    let absent = cluster.standby_index();
+    cluster.nodes[absent].kill();
+    let running = || cluster.nodes.iter().enumerate().filter(|(at, _)| *at != absent).map(|(_, node)| node);
+    let next = format!("{{\n  current_key_id = \"k2\"\n  current_key = \"{}\"\n", "cd".repeat(32));
+    let rotated = SEAL.replace("current_key", "previous_key").replacen("{\n", &next, 1);
+    running().for_each(|node| replace_stanza(node, SEAL, &rotated));
+    cluster.active().wait_for_log(&["To go on without them", &cluster.nodes[absent].name]);
+
+    running().for_each(|node| replace_stanza(node, &rotated, &SEAL.replace("abab", "cdcd")));
+    let rotation = cluster.active().http("POST", "sys/rotate/root", &cluster.root, &Value::Null);
+    assert_contains_all(&rotation.status_and_body(), &["400", "operator change-seal"]);
+    cluster.nodes[absent].start();
+    all_open(&cluster);
 }
 
 #[test]

@@ -237,7 +237,7 @@ fn an_unsealed_node_replaces_a_lost_key_with_the_same_label() {
     replace_token(2);
     cluster.nodes[0].signal(Signal::HUP);
     poll_until("the advice", 60, || cluster.nodes[0].log().contains("operator change-seal").then_some(()));
-    cluster.nodes[0].http("POST", "sys/rotate/root", &cluster.root, &Value::Null).ok();
+    change_seal(&cluster).ok();
     restart_all(&mut cluster);
     all_open(&cluster);
 
@@ -262,7 +262,8 @@ fn a_node_does_not_join_by_another_key_of_its_token() {
     assert_eq!(wait_for_failure(&cluster.nodes[1], "joins only with the key of its own stanza"), "configuration");
 
     // The node joins when the cluster has moved to its key.
-    cluster.nodes[0].signal(Signal::HUP);
+    super::reload(&cluster.nodes[..1]);
+    change_seal(&cluster).ok();
     all_open(&cluster);
 }
 

@@ -20,6 +20,8 @@ pub enum SealRequest {
     Checked,
     /// The same, without asking the other nodes.
     Forced,
+    /// The same for `unseal -migrate`. In Vault's procedure, some nodes get their stanzas only afterwards.
+    Migration,
     /// Replaces the seal key, and keeps the seals.
     NewKey,
 }
@@ -29,7 +31,9 @@ const NO_STANZA: &str =
 const NOT_A_ROTATION: &str = "the stanzas differ from the cluster's seal: run `operator change-seal` first";
 const DELETES: &str = "The change deletes a way to unseal, which they may need: repair or remove them, or use `force`";
 const TRANSIT_CHAIN: &str =
-    "the transit server is itself sealed by transit, perhaps by this cluster: add a second seal";
+    "the transit server is itself sealed by transit, perhaps by this cluster: add a second seal, or use `force`";
+const NO_CHANGE: &str =
+    "nothing to change: the seal matches the stanzas that the nodes have loaded. If you have edited them, send SIGHUP";
 
 impl Node {
     /// Changes the cluster's seal in one commit. Returns a warning if nodes have not tried the new seal.
@@ -59,7 +63,7 @@ impl Node {
             let check = check_seal(self, seal, &present, auto.as_ref()).await;
             let is_same_key = match (check.copy, check.failure) {
                 (CopyState::Unknown, Some(error)) => return Err(seal.to_error(error)),
-                (CopyState::Unreadable, _) => request == SealRequest::NewKey,
+                (CopyState::Unreadable, _) => false,
                 (state, _) => state == CopyState::Opens || check.is_rotated,
             };
             adds |= !is_same_key;
@@ -75,24 +79,31 @@ impl Node {
         let owner = |copy: &SealKeyCopy| seals.iter().find(|seal| seal.kms.is_some() && seal.has_encrypted(copy));
         let (disabled, deleted): (Vec<_>, Vec<_>) =
             others.into_iter().partition(|copy| owner(copy).is_some_and(|it| it.disabled));
-        if adds || !deleted.is_empty() {
-            if request == SealRequest::NewKey {
-                return Err(Error::invalid(NOT_A_ROTATION));
-            }
-            refuse_transit_chain(&seals).await?;
+        match request {
+            _ if !adds && deleted.is_empty() => {}
+            SealRequest::NewKey => return Err(Error::invalid(NOT_A_ROTATION)),
+            SealRequest::Forced => {}
+            SealRequest::Checked | SealRequest::Migration => refuse_transit_chain(&seals).await?,
         }
         // Without recovery keys, the seal key takes their place.
         let recovery =
             if present.threshold == 0 { RecoveryConfig::none(&key) } else { RecoveryConfig::from_config(&present) };
-        let warning =
-            if request == SealRequest::Forced { None } else { ask_members(self, &new.config(recovery)).await? };
+        let is_migration = request == SealRequest::Migration;
+        let warning = match request {
+            SealRequest::Forced => None,
+            _ => ask_members(self, &new.config(recovery), is_migration).await?,
+        };
         let retires_shares = auto.is_none() && !self.seals.has_shares();
-        if let Some(absent) = &warning
+        if let Some(absent) = warning.as_ref().filter(|_| !is_migration)
             && (retires_shares || !deleted.is_empty() || is_new_key && !disabled.is_empty())
         {
             return Err(Error::invalid(format!("{absent}. {DELETES}")));
         }
         new.copies.extend(disabled.into_iter().filter(|_| !is_new_key));
+        // A success would confirm an edit that no node has read.
+        if new.config(recovery) == present && !is_migration {
+            return Err(Error::Invalid([NO_CHANGE.to_string()].into_iter().chain(warning).collect()));
+        }
         let names: Vec<&str> = new.copies.iter().map(|copy| copy.name.as_str()).collect();
         let what = format!("an operator has changed the seal; these seals can unseal: {}", names.join(", "));
         commit_seal(self, term, &present, &new.config(recovery), is_new_key.then_some(&key), &what).await?;
@@ -135,12 +146,13 @@ pub(super) async fn migrate(node: &Node, term: u64, key: &SealKey) -> Result<()>
             let what = "the recovery keys are now unseal keys, and the KMS is no longer used";
             commit_seal(node, term, &present, &config, Some(key), what).await
         }
-        // In Vault's procedure, the former active node gets its stanza only after the migration.
-        Some(Migration::ToAuto) => node.change_seal(term, SealRequest::Forced).await.map(drop),
-        None if node.seals.is_ready_to_migrate(&present)? => {
-            node.change_seal(term, SealRequest::Checked).await.map(drop)
+        _ if node.seals.is_ready_to_migrate(&present)? => {
+            if let Some(absent) = node.change_seal(term, SealRequest::Migration).await? {
+                tracing::warn!("seal: {absent}. They need its stanza for their next unseal");
+            }
+            Ok(())
         }
-        None => Err(Error::invalid("the stanzas of the active node name no migration")),
+        _ => Err(Error::invalid("the stanzas of the active node name no migration")),
     }
 }
 

@@ -37,8 +37,10 @@ pub(super) async fn rewrap_rotated_keys(
     }
     let config = auto.config(RecoveryConfig::from_config(present));
     // Each node has its own file with a static key.
-    if rotated.iter().any(|seal| seal.kind == SealKind::Static) {
-        ask_members(node, &config).await?;
+    if rotated.iter().any(|seal| seal.kind == SealKind::Static)
+        && let Some(absent) = ask_members(node, &config, false).await?
+    {
+        return Err(Error::Unavailable(format!("{absent}. To go on without them, run `operator change-seal`")));
     }
     commit_seal(node, term, present, &config, None, "the seal key was encrypted again").await
 }

@@ -29,14 +29,17 @@ enum ChangeMessage {
     Try(SealConfig),
     /// Hands the key from the operators' shares to the active node.
     Migrate([u8; 32]),
+    /// Like `Try`, but a receiver whose stanzas prepare no migration counts as absent.
+    TryMigration(SealConfig),
 }
 
 /// Lets the other members try a new seal, also the sealed ones. Returns a warning if some could not try it.
 ///
 /// # Errors
 /// If the seal does not fit the stanzas of a member.
-pub(super) async fn ask_members(node: &Node, config: &SealConfig) -> Result<Option<String>> {
-    let message = encode(&ChangeMessage::Try(without_root_key(config)?));
+pub(super) async fn ask_members(node: &Node, config: &SealConfig, is_migration: bool) -> Result<Option<String>> {
+    let question = if is_migration { ChangeMessage::TryMigration } else { ChangeMessage::Try };
+    let message = encode(&question(without_root_key(config)?));
     let (members, transport) = (node.raft.other_key_holders(), node.raft.transport());
     let calls = members.keys().map(|id| transport.call(*id, MessageKind::SealChange, message.clone(), TRIAL_WAIT));
     let (replies, mut absent) = (join_all(calls).await, Vec::new());
@@ -72,11 +75,19 @@ pub(crate) fn serve_seal_changes(node: &Node) {
 }
 
 async fn receive(node: &Node, message: ChangeMessage) -> Result<Option<String>> {
+    let present = node.seal_config().await?;
     match message {
-        ChangeMessage::Try(config) => match try_seal(node, &config, AutoSeal::from_config(&config)?.as_ref()).await {
-            Err(error) if error.remedy == RetryClass::Wait => Err(Error::Unavailable(error.text)),
-            tried => Ok(tried.err().map(|error| error.text)),
-        },
+        ChangeMessage::TryMigration(_)
+            if !present.is_some_and(|it| node.seals.is_ready_to_migrate(&it).unwrap_or(false)) =>
+        {
+            Err(Error::invalid("its stanzas prepare no migration"))
+        }
+        ChangeMessage::Try(config) | ChangeMessage::TryMigration(config) => {
+            match try_seal(node, &config, AutoSeal::from_config(&config)?.as_ref()).await {
+                Err(error) if error.remedy == RetryClass::Wait => Err(Error::Unavailable(error.text)),
+                tried => Ok(tried.err().map(|error| error.text)),
+            }
+        }
         ChangeMessage::Migrate(key) => {
             let term = node.active_term().ok_or(Error::Standby)?;
             migrate(node, term, &SealKey::from_slice(&key)?).await.map(|()| None)

@@ -60,7 +60,7 @@ impl Node {
             Some(config) => self.wait_for_checks(config).await,
             None => None,
         };
-        let is_verified = checks.is_some() && reload.is_ok();
+        let is_verified = checks.is_some() && reload.is_ok() && self.cached_secrets().is_some();
         let unchecked = || seals.iter().map(|seal| (seal.clone(), SealCheck::default())).collect();
         let (checks, failures) = (checks.unwrap_or_else(unchecked), lock(&self.seals.failures).clone());
         let own_copy = |seal: &Seal| seal.own_copy(auto.as_ref()?);
