@@ -384,6 +384,8 @@ impl Session {
 
     /// Jumps beyond all expiries. No lease, no account and no token with an expiry may be left.
     pub async fn expect_clean_end(&self) -> StepResult {
+        // The jobs measure the pause after a restore from their next round.
+        tokio::time::sleep(2 * JOB_PAUSE).await;
         self.cluster.jump_clocks(LONGEST_TTL);
         let is_expiring = |key: &&Vec<u8>| [Kind::Lease as u8, Kind::TokenExpiry as u8].contains(&key[0]);
         let mut left = (0, 0);
