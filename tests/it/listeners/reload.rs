@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 
 use crate::support::tls::TestCa;
 use crate::support::{Cluster, ExtraConfig, poll_until};
@@ -16,11 +16,24 @@ type Connection = rustls::StreamOwned<rustls::ClientConnection, TcpStream>;
 
 /// Connects as a client without a certificate, which has only TLS 1.2 and one CA.
 fn connect(port: u16, ca: &TestCa) -> Connection {
+    connect_as(port, ca, None)
+}
+
+/// `files` is the folder of the client's certificate.
+fn connect_as(port: u16, ca: &TestCa, files: Option<&std::path::Path>) -> Connection {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca.pem().as_bytes()).expect("a certificate")).expect("a CA");
     let builder = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
     let builder = builder.with_protocol_versions(&[&rustls::version::TLS12]).expect("a version");
-    let config = Arc::new(builder.with_root_certificates(roots).with_no_client_auth());
+    let builder = builder.with_root_certificates(roots);
+    let config = Arc::new(match files {
+        Some(files) => {
+            let chain = vec![CertificateDer::from_pem_file(files.join("vault.crt")).expect("a certificate")];
+            let key = PrivateKeyDer::from_pem_file(files.join("vault.key")).expect("a key");
+            builder.with_client_auth_cert(chain, key).expect("a pair")
+        }
+        None => builder.with_no_client_auth(),
+    });
     let client = rustls::ClientConnection::new(config, ServerName::try_from("127.0.0.1").expect("a name"));
     let socket = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
     socket.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
@@ -75,9 +88,9 @@ fn each_tls_setting_is_applied_or_named() {
             (is_served(&mut open) == served.is_some()).then_some(())
         });
     }
-    let with_ca = original.replace(&files("first"), &format!("{}tls_client_ca_file = {ca:?}", files("first")));
+    let with_ca = original.replace(&files("first"), &(files("first") + &required));
     reload(with_ca.clone(), None);
-    let mut open = connect(port, &first);
+    let mut open = connect_as(port, &first, Some(&folder.join("second")));
     assert!(is_served(&mut open));
     std::fs::write(&ca, first.pem()).expect("a file");
     reload(with_ca, None);

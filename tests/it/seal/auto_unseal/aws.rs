@@ -46,7 +46,9 @@ fn a_node_does_not_join_a_discovered_cluster_with_another_key() {
     let (mut cluster, directory) = Directory::prepare(Provider::Dns, 2, &shape).expect("a name server");
     directory.publish_all();
     cluster.nodes[0].start();
-    cluster.nodes[0].http("PUT", "sys/init", "", &json!({ "recovery_shares": 0, "recovery_threshold": 0 })).ok();
+    let made =
+        cluster.nodes[0].http("PUT", "sys/init", "", &json!({ "recovery_shares": 0, "recovery_threshold": 0 })).ok();
+    cluster.root = made["root_token"].as_str().expect("a token").into();
     rewrite(&cluster, &foreign, &own);
     cluster.nodes[1].start();
     poll_until("the node refuses the key", 60, || {

@@ -258,7 +258,9 @@ fn a_node_does_not_join_by_another_key_of_its_token() {
     rewrite(&cluster, "\"first\"", "\"second\"");
     cluster.nodes[1].kill();
     cluster.nodes[1].start();
-    cluster.nodes[0].http("PUT", "sys/init", "", &json!({ "recovery_shares": 0, "recovery_threshold": 0 })).ok();
+    let made =
+        cluster.nodes[0].http("PUT", "sys/init", "", &json!({ "recovery_shares": 0, "recovery_threshold": 0 })).ok();
+    cluster.root = made["root_token"].as_str().expect("a token").into();
     assert_eq!(wait_for_failure(&cluster.nodes[1], "joins only with the key of its own stanza"), "configuration");
 
     // The node joins when the cluster has moved to its key.
