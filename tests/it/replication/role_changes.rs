@@ -268,10 +268,6 @@ async fn a_secondary_keeps_its_data_when_it_copies_a_restored_primary() {
 async fn a_secondary_waits_for_an_operator_if_its_primary_has_lost_writes() {
     let ((mut a, mut b, token), folder) = (sites().await, tempfile::tempdir().expect("a directory"));
     let (data, image) = (a.data.path().to_path_buf(), folder.path().join("image"));
-    let replace = |from: &std::path::Path, to: &std::path::Path| {
-        let _ = std::fs::remove_dir_all(to);
-        assert!(std::process::Command::new("cp").arg("-a").args([from, to]).status().expect("cp").success());
-    };
     a.node = a.node.restart_with(|_| replace(&data, &image)).await;
     for _ in 0..20 {
         a.write("only-copy").await;
@@ -294,6 +290,33 @@ async fn a_secondary_waits_for_an_operator_if_its_primary_has_lost_writes() {
     b.operate("update-primary", json!({ "token": a.token_for("again").await }), &token).await.expect("a choice");
     b.until_in_step_with(&a).await;
     assert_saved_before_copy(&a, &b).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secondary_saves_its_data_at_each_rollback_that_only_the_content_shows() {
+    let ((mut a, mut b, _), folder) = (sites().await, tempfile::tempdir().expect("a directory"));
+    let (data, image) = (a.data.path().to_path_buf(), folder.path().join("image"));
+    std::sync::Arc::get_mut(&mut b.node).expect("the only handle").share.clone_from(&a.node.share);
+    for round in 0..2 {
+        a.node = a.node.restart_with(|_| replace(&data, &image)).await;
+        a.write(["first", "only-copy"][round]).await;
+        b.until_in_step_with(&a).await;
+        a.cut_off(&b).await;
+        a.node = a.node.restart_with(|_| replace(&image, &data)).await;
+        for _ in 0..40 {
+            a.write("other").await;
+        }
+        // A restart ends the pause between two repairs.
+        b.node = b.node.restart_with(|_| {}).await;
+        a.relay.set_mode(RelayMode::default());
+        b.until_in_step_with(&a).await;
+    }
+    assert_saved_before_copy(&a, &b).await;
+}
+
+fn replace(from: &std::path::Path, to: &std::path::Path) {
+    let _ = std::fs::remove_dir_all(to);
+    assert!(std::process::Command::new("cp").arg("-a").args([from, to]).status().expect("cp").success());
 }
 
 /// Checks that the last file that the secondary `b` has saved has the secret `only-copy` of the primary `a`.

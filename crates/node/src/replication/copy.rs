@@ -72,12 +72,14 @@ struct DifferingRanges {
 }
 
 impl Replication {
-    /// Copies a new checkpoint of the node at `line`. `partial` keeps the file of an attempt that fails.
+    /// Copies a new checkpoint of the node at `line`. `partial` keeps the file of an attempt that fails. `is_repeated`
+    /// says that a copy over this connection has succeeded before, so the primary has lost nothing since.
     pub(super) async fn copy_checkpoint(
         &self,
         line: &Connection,
         primary: &Primary,
         partial: &mut Option<PartialCopy>,
+        is_repeated: bool,
     ) -> Result<()> {
         let (began, current_at) = (self.runtime.clock.boot(), self.runtime.clock.now());
         let own = self.raft.checkpoint_now().await.map_err(Error::Unavailable)?;
@@ -107,6 +109,8 @@ impl Replication {
         let mut incoming = IncomingFile::begin(self.raft.disk(), self.raft.data_dir(), FILE_NAME, opened.bytes).await?;
         let mut differences = DifferingRanges::default();
         let written = match copying.write_ranges(&mut incoming, &mut differences).await {
+            // A divergence whose cause stays is mended again and again, which must not fill the disk.
+            Ok(()) if is_repeated && ancestry == Ancestry::Continued => Ok(()),
             Ok(()) => copying.save_lost_writes(primary, ancestry, &differences.bounds).await,
             failed => failed,
         };
@@ -264,17 +268,12 @@ impl CopyAttempt<'_> {
                 return Err(lost_writes_error());
             }
             (Ancestry::Continued, _) if !is_diverged => return Ok(()),
-            (Ancestry::Continued, _) => format!("before-copy-{turn}-diverged.snap"),
             (Ancestry::Uncertain, Some(reign)) => format!("lost-in-reign-{reign}.snap"),
-            (Ancestry::Uncertain, None) => {
+            (Ancestry::Continued | Ancestry::Uncertain, _) => {
                 format!("before-copy-{turn}-{}.snap", standing.position().map_or(0, |own| own.index))
             }
         };
         let path = raft.data_dir().join(name);
-        // A divergence whose cause stays is mended again and again, which must not fill the disk.
-        if ancestry == Ancestry::Continued && raft.disk().open(&path, FileOptions::READ).await.is_ok() {
-            return Ok(());
-        }
         (self.replication.snapshot_saver)(path.clone()).await.map_err(|error| {
             Error::Unavailable(format!(
                 "the copy waits until {} can keep the data that it undoes: {error}",

@@ -137,7 +137,7 @@ impl Replication {
         mut must_copy: bool,
         pulling: &mut PullState,
     ) -> Result<()> {
-        let clock = &self.runtime.clock;
+        let (clock, mut has_copied) = (&self.runtime.clock, false);
         loop {
             let is_diverged = self.site().standing.followed.is_some_and(|followed| followed.diverged);
             let mends =
@@ -149,9 +149,10 @@ impl Replication {
             if std::mem::take(&mut must_copy) || mends {
                 lock(&self.progress).record_contact(&line.address, PullPhase::Comparing, clock.now());
                 (pulling.awaited, pulling.streams_since) = (None, None);
-                let copied = Box::pin(self.copy_checkpoint(line, primary, &mut pulling.partial)).await;
+                let copied = Box::pin(self.copy_checkpoint(line, primary, &mut pulling.partial, has_copied)).await;
                 pulling.failed_copies += usize::from(copied.is_err());
                 copied?;
+                has_copied = true;
             }
             let asked = tokio::time::Instant::now();
             match self.pull_once(line, pulling).await? {
