@@ -106,18 +106,29 @@ pub(super) fn share_targets(node: &Node, configured: &JoinTargets) {
     let configured = configured.clone();
     node.set_target_source(Box::new(move |node| {
         // Only `current` starts a search.
-        let search = (!configured.has_searched()).then(|| Target { name: "auto_join".into(), addresses: Vec::new() });
-        let to_target =
-            |target: &RetryJoin| Target { name: target_address(target), addresses: distinct_addresses(node, target) };
+        let search =
+            (!configured.has_searched()).then(|| Target { name: "auto_join".into(), addresses: Vec::new(), api: None });
+        let to_target = |target: &RetryJoin| {
+            let (runtime, asked) = (node.runtime.clone(), target.clone());
+            let api = Box::new(move || is_initialized(runtime.clone(), asked.clone()).boxed());
+            Target { name: target_address(target), addresses: distinct_addresses(node, target), api: Some(api) }
+        };
         all_targets(node, &configured).iter().map(to_target).chain(search).collect()
     }));
+}
+
+async fn is_initialized(runtime: Runtime, target: RetryJoin) -> bool {
+    let Ok(api) = JoinClient::connect(&runtime, &target).await else { return false };
+    let answer = api.0.send(ApiRequest::get("sys/init").anonymous()).await;
+    answer.and_then(|answer| answer.parse::<serde_json::Value>()).is_ok_and(|status| status["initialized"] == true)
 }
 
 /// On a machine with several nodes, the answer of this one would count for another target.
 fn distinct_addresses(node: &Node, target: &RetryJoin) -> Vec<String> {
     let (own_address, at) = (node.raft.transport().advertised_address(), &target.leader_api_addr.at);
-    let is_own =
-        node.api_addr().contains(&at.to_string()) || HostPort::parse(&own_address, None).is_ok_and(|own| own == *at);
+    // `api_addr` may name a balancer. The API's port is then known only by its default, the one before the cluster port.
+    let is_beside = |own: HostPort| own.host == at.host && matches!(own.port.checked_sub(at.port), Some(0 | 1));
+    let is_own = node.api_addr().contains(&at.to_string()) || HostPort::parse(&own_address, None).is_ok_and(is_beside);
     let mut addresses = cluster_addresses(&own_address, target);
     addresses.retain(|address| is_own || *address != own_address);
     addresses

@@ -84,6 +84,7 @@ pub(super) fn decode_origin(
     let unreadable = |error: codec::UnreadableRecord| invalid_archive(ArchiveError::State(error.to_string()));
     Ok(BackupOrigin {
         cluster_id: meta.holdfast.as_ref().map(|own| own.cluster_id.clone()).unwrap_or_default(),
+        term: meta.term,
         index: meta.index,
         time,
         init: init.and_then(|init| codec::decode(b"", &init).ok()),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use crate::log_archive::startup::{Backup, BackupChoices};
+use crate::log_archive::startup::{Backup, BackupChoices, is_url};
 use crate::receive::describe_origin;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::schema::{self, Kind};
@@ -142,13 +142,18 @@ async fn restore_if_founder(
 async fn find_offer(core: &Core, argument: &Path) -> (Offer, Result<Backup>) {
     let mut without_backup = Offer::Nothing;
     let found = async {
-        let choices = find_backups(core, argument).await?;
+        let choices = find_backups(core, argument).await;
+        // A directory that exists, but cannot be read, may have the newest backup.
+        if !is_url(argument) && !matches!(choices, Ok(_) | Err(Error::Invalid(_))) {
+            without_backup = Offer::Unclear;
+        }
+        let choices = choices?;
         if choices.has_local_choice() {
             without_backup = Offer::Unclear;
         }
         let backup = choices.into_only(core.runtime.clock.now())?;
         let origin = backup.origin().await?;
-        Ok::<_, Error>((Offer::Backup(origin.cluster_id.clone(), backup.last_index(&origin)), Ok(backup)))
+        Ok::<_, Error>((Offer::Backup(origin.cluster_id.clone(), backup.last_position(&origin)), Ok(backup)))
     };
     let found = found.await;
     found.unwrap_or_else(|error| {

@@ -93,6 +93,7 @@ impl Cause {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupOrigin {
     pub cluster_id: String,
+    pub term: u64,
     pub index: u64,
     /// Time of the data.
     pub time: Option<UnixTime>,

@@ -402,7 +402,9 @@ async fn a_new_member_that_has_not_applied_a_restore_keeps_and_reports_the_key_o
 
     let empty = start(&cluster.runtime, &MemDisk::new(), "c").await;
     let address = member.raft.transport().advertised_address();
-    empty.set_target_source(Box::new(move |_| vec![Target { name: "b".into(), addresses: vec![address.clone()] }]));
+    empty.set_target_source(Box::new(move |_| {
+        vec![Target { name: "b".into(), addresses: vec![address.clone()], api: None }]
+    }));
     let running = FoundingGuard::new(&empty).choose_founder(Offer::Nothing, "/no-permit".as_ref()).await;
     let running = running.unwrap().expect("a running cluster");
     assert!(running.keys.contains(&backup_key));

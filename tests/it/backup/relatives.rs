@@ -167,6 +167,43 @@ fn nodes_with_the_backups_of_different_clusters_restore_nothing() {
 }
 
 #[test]
+fn a_folder_that_one_node_cannot_read_stops_the_restore() {
+    let mut cluster = Cluster::start_ready(2);
+    back_up_into(&cluster, &cluster.nodes[0]);
+    // Unlike a missing right, this also stops root.
+    std::os::unix::fs::symlink("backups", cluster.nodes[1].folder.join("backups")).expect("a link");
+    spawn_from_own_folders(&mut cluster);
+    assert!(!cluster.nodes[0].wait_for_exit(60).success());
+    assert_contains_all(&cluster.nodes[0].log(), &["nothing was restored", "cannot read"]);
+}
+
+#[test]
+fn a_node_that_lists_itself_behind_a_balancer_restores() {
+    let mut cluster = Cluster::start_ready(1);
+    let (snapshot, node) = (save_snapshot(&cluster), &mut cluster.nodes[0]);
+    move_data_aside(node);
+    let (address, text) = (node.address(), std::fs::read_to_string(node.config_path()).expect("a file"));
+    let target = format!("storage \"raft\" {{\n  retry_join {{ leader_api_addr = \"{address}\" }}");
+    let text = text.replace(&address, "http://balancer.invalid:8200").replace("storage \"raft\" {", &target);
+    std::fs::write(node.config_path(), text).expect("a file");
+    spawn_with_restore(node, &snapshot.display().to_string());
+    node.wait_for_log(&["the new cluster starts from"]);
+}
+
+#[test]
+fn a_forgotten_flag_waits_beside_a_sealed_cluster() {
+    let mut cluster = Cluster::start_ready(3);
+    let (snapshot, standby) = (save_snapshot(&cluster), cluster.standby_index());
+    assert!(cluster.put(0, "app", "later"));
+    cluster.active().http("PUT", "sys/seal", &cluster.root, &json!({})).ok();
+    move_data_aside(&mut cluster.nodes[standby]);
+    spawn_with_restore(&mut cluster.nodes[standby], &snapshot.display().to_string());
+    cluster.nodes[standby].wait_for_log(&["which may have newer data"]);
+    (0..3).filter(|node| *node != standby).for_each(|node| cluster.unseal(&cluster.nodes[node]));
+    cluster.nodes[standby].wait_for_log(&["this node joins it"]);
+}
+
+#[test]
 fn a_corrected_argument_is_not_ignored() {
     let mut cluster = Cluster::start_ready(1);
     let wrong = cluster.folder.path().join("wrong.snap");

@@ -107,6 +107,24 @@ fn a_clone_keeps_the_snapshots_of_its_original_and_latest_asks() {
 }
 
 #[test]
+fn latest_accepts_a_copy_that_has_kept_the_deleted_snapshots() {
+    let (mut cluster, folder) = start_with_schedule("0");
+    let copy = cluster.folder.path().join("copy");
+    std::fs::create_dir(&copy).expect("a folder");
+    assert!(cluster.put(0, "app", "saved"));
+    poll_until("ten snapshots", 60, || {
+        for file in snapshots_in(&folder) {
+            // The link exists already, or retention was faster.
+            let _ = std::fs::hard_link(&file, copy.join(file.file_name().expect("a name")));
+        }
+        (snapshots_in(&copy).len() >= 10).then_some(())
+    });
+    let mut node = cluster.prepare_extra_node("restored", "");
+    spawn_with_restore(&mut node, &format!("{}@latest", copy.display()));
+    assert_eq!(open_restored(&cluster, &mut node), "saved");
+}
+
+#[test]
 fn a_cut_snapshot_is_named_with_the_url_of_the_one_before() {
     let (mut cluster, folder) = start_with_schedule("0");
     let newest = write_and_stop(&mut cluster, &folder, &"saved".repeat(20_000), 2);

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::quorum_recovery::recover;
 use crate::backup::copies::{declare_targets_lost, move_data_aside};
+use crate::support::cloud::Relay;
 use crate::support::node::list_tree;
 use crate::support::{Cluster, Node, assert_contains_all, poll_until};
 
@@ -256,6 +257,18 @@ fn init_is_refused_beside_a_member_but_not_beside_a_silent_target() {
     });
     statuses.sort_unstable();
     assert_eq!(statuses, [200, 400]);
+}
+
+#[test]
+fn init_is_refused_beside_a_member_whose_cluster_port_is_hidden() {
+    let mut cluster = Cluster::start_ready(1);
+    let balancer = Relay::start(cluster.ports.next(), cluster.nodes[0].api);
+    cluster.nodes[0].http("PUT", "sys/seal", &cluster.root, &json!({})).ok();
+    let mut empty =
+        cluster.prepare_extra_node("empty", &format!("retry_join {{ leader_api_addr = \"{}\" }}", balancer.address()));
+    empty.start();
+    let refusal = empty.http("PUT", "sys/init", "", &json!({ "secret_shares": 1, "secret_threshold": 1 }));
+    assert_contains_all(&refusal.status_and_body(), &["400", "has a cluster"]);
 }
 
 #[test]

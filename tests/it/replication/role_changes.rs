@@ -308,7 +308,7 @@ async fn a_secondary_saves_its_data_at_each_rollback_that_only_the_content_shows
         }
         // A restart ends the pause between two repairs.
         b.node = b.node.restart_with(|_| {}).await;
-        a.relay.set_mode(RelayMode::default());
+        a.relay.set_mode(RelayMode::All);
         b.until_in_step_with(&a).await;
     }
     assert_saved_before_copy(&a, &b).await;

@@ -69,7 +69,7 @@ struct FolderContents {
 }
 
 /// Returns whether an argument names a bucket.
-fn is_url(argument: &Path) -> bool {
+pub(crate) fn is_url(argument: &Path) -> bool {
     argument.to_string_lossy().split_once("://").is_some_and(|(scheme, _)| SCHEMES.contains(&&*scheme.to_lowercase()))
 }
 
@@ -100,7 +100,10 @@ impl BackupChoices {
             ));
         // The name of a snapshot may contain `@` too.
         } else if time.is_some() && disk.open(argument, FileOptions::READ).await.is_err() {
-            disk.list(Path::new(base)).await.map_err(|error| Error::invalid(format!("{base}: {error}")))?;
+            disk.list(Path::new(base)).await.map_err(|error| match error.kind() {
+                std::io::ErrorKind::NotFound => Error::invalid(format!("{base}: {error}")),
+                _ => Error::Unavailable(format!("{base}: {error}")),
+            })?;
             (BackupFolder::Directory(disk.clone(), base.into()), base, time)
         } else {
             return Ok(one("", Content::File(disk.clone(), argument.into())));
@@ -250,11 +253,13 @@ impl FolderContents {
     }
 }
 
-/// Opens snapshots in this order. It leaves out those that an opened one names as ancestors.
+/// Opens snapshots in this order. Of those that an opened one names as ancestors, it opens only the last before others: a
+/// copy of the folder may have files that retention has deleted and forgotten.
 async fn read_heads(folder: &BackupFolder, snapshots: &[(UnixTime, String, u64)]) -> Result<Vec<Head>> {
     let (mut heads, mut opened) = (Vec::<Head>::new(), 0);
-    for (time, path, size) in snapshots {
-        if opened == HEADS_MAX || heads.iter().any(|head| head.names(*time)) {
+    for (at, (time, path, size)) in snapshots.iter().enumerate() {
+        let is_named = |time: UnixTime| heads.iter().any(|head| head.names(time));
+        if opened == HEADS_MAX || is_named(*time) && snapshots.get(at + 1).is_none_or(|next| is_named(next.0)) {
             continue;
         }
         opened += 1;
@@ -299,11 +304,11 @@ impl Backup {
         }
     }
 
-    /// Returns the last log index that the backup has. `origin` is its own.
-    pub(crate) fn last_index(&self, origin: &BackupOrigin) -> u64 {
+    /// Returns the term and the index of the backup's last log entry. `origin` is its own.
+    pub(crate) fn last_position(&self, origin: &BackupOrigin) -> (u64, u64) {
         match &self.content {
-            Content::Archive(_, plan) => plan.segments.last().map_or(origin.index, |(name, _)| name.last),
-            Content::File(..) | Content::Snapshot(..) => origin.index,
+            Content::Archive(_, plan) if let Some((name, _)) = plan.segments.last() => (name.term, name.last),
+            _ => (origin.term, origin.index),
         }
     }
 

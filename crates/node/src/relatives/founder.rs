@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join, join_all};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -39,8 +39,8 @@ pub enum Offer {
     Nothing,
     /// The node has backups that it cannot read or order.
     Unclear,
-    /// The cluster that has made the backup, and the log index of its data.
-    Backup(String, u64),
+    /// The cluster that has made the backup, and the term and log index of its data.
+    Backup(String, (u64, u64)),
 }
 
 /// A `retry_join` target.
@@ -48,6 +48,8 @@ pub struct Target {
     pub name: String,
     /// The addresses at which its cluster port may be.
     pub addresses: Vec<String>,
+    /// Asks its API whether it is initialized.
+    pub api: Option<Box<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>>,
 }
 
 /// Returns the targets. A search without a result is a target without addresses.
@@ -72,7 +74,15 @@ struct Survey {
     occupied: Option<String>,
     rival: Option<String>,
     offers: Vec<(String, Offer)>,
-    silent: Vec<String>,
+    /// The targets that are silent or out of service, but that no operator has declared lost.
+    undeclared: Vec<String>,
+}
+
+impl Target {
+    async fn is_initialized(&self) -> bool {
+        let Some(ask) = &self.api else { return false };
+        tokio::time::timeout(ANSWER_DEADLINE, ask()).await.unwrap_or(false)
+    }
 }
 
 impl Node {
@@ -107,8 +117,11 @@ impl<'a> FoundingGuard<'a> {
         guard.set(FoundingState::Claiming);
         loop {
             let targets = node.targets();
-            let Survey { cluster, ahead, occupied, rival, .. } = ask_all(node, &targets).await;
-            let obstacle = cluster.map(|cluster| cluster.target).or(ahead).or(occupied);
+            // A balancer or an unusual port can hide the cluster port of a member.
+            let by_api = join_all(Vec::from_iter(targets.iter().map(Target::is_initialized)));
+            let (Survey { cluster, ahead, occupied, rival, .. }, by_api) = join(ask_all(node, &targets), by_api).await;
+            let initialized = by_api.iter().position(|it| *it).map(|at| targets[at].name.clone());
+            let obstacle = cluster.map(|cluster| cluster.target).or(ahead).or(occupied).or(initialized);
             let is_open = rival.is_some() || targets.iter().any(|target| target.addresses.is_empty());
             if obstacle.is_none() && is_open && Instant::now() < deadline {
                 tokio::time::sleep(PAUSE).await;
@@ -134,16 +147,16 @@ impl<'a> FoundingGuard<'a> {
         let (node, throttle, mut has_claim) = (self.0, LogThrottle::default(), false);
         node.relatives.state.lock().founding.1 = own.clone();
         loop {
-            let Survey { cluster, ahead, rival, offers, silent, .. } = ask_all(node, &node.targets()).await;
+            let Survey { cluster, ahead, rival, offers, undeclared, .. } = ask_all(node, &node.targets()).await;
             if cluster.is_some() {
                 return Ok(cluster);
             }
-            let lacks_targets = !silent.is_empty() && node.raft.disk().read(permit).await.is_err();
+            let lacks_targets = !undeclared.is_empty() && node.raft.disk().read(permit).await.is_err();
             if lacks_targets && throttle.allows(&node.runtime.clock, "") {
                 tracing::warn!(
                     "-restore: waiting for {}, which may have newer data. If their data is lost, start them with empty \
                      directories, or create the file {}",
-                    silent.join(", "),
+                    undeclared.join(", "),
                     permit.display()
                 );
             }
@@ -162,12 +175,12 @@ impl<'a> FoundingGuard<'a> {
                 tokio::time::sleep(4 * PAUSE).await;
                 let Some((target, _)) = conflict.filter(|_| own != Offer::Unclear) else { return Ok(None) };
                 return Err(Error::invalid(format!(
-                    "nothing was restored, because the backups of {target} are from another cluster than those here, or \
-                     that node cannot choose one. Start all nodes with the path of the one backup to restore"
+                    "nothing was restored, because the backups of {target} are from another cluster than those here or from before a recovery, or \
+                     that node cannot read or choose one. Start all nodes with the path of the one backup to restore"
                 )));
             }
             if is_next && has_claim && rival.is_none() {
-                silent
+                undeclared
                     .iter()
                     .for_each(|target| tracing::warn!(target, "-restore: restoring alone, without this target"));
                 self.set(FoundingState::Founding);
@@ -190,14 +203,21 @@ impl Offer {
     fn must_wait_for(&self, theirs: &Offer) -> bool {
         match (self, theirs) {
             (_, Offer::Searching) | (Offer::Nothing, Offer::Backup(..)) => true,
-            (Offer::Backup(own_id, own), Offer::Backup(id, index)) => id == own_id && index > own,
+            (Offer::Backup(own_id, own), Offer::Backup(id, position)) => {
+                id == own_id && position > own && !self.conflicts_with(theirs)
+            }
             _ => false,
         }
     }
 
     fn conflicts_with(&self, theirs: &Offer) -> bool {
-        *theirs == Offer::Unclear
-            || matches!((self, theirs), (Offer::Backup(own, _), Offer::Backup(id, _)) if id != own)
+        match (self, theirs) {
+            // Only a recovery gives a later term a lower index. Each side then has writes that the other lacks.
+            (Offer::Backup(own_id, own), Offer::Backup(id, other)) => {
+                id != own_id || own.max(other).1 < own.min(other).1
+            }
+            _ => *theirs == Offer::Unclear,
+        }
     }
 }
 
@@ -211,7 +231,7 @@ async fn ask_all(node: &Node, targets: &[Target]) -> Survey {
     for (target, answers) in targets.iter().zip(join_all(questions).await) {
         let name = || target.name.clone();
         if answers.iter().all(|answer| matches!(answer, Err(DialError::Unreachable { .. }))) {
-            survey.silent.push(name());
+            survey.undeclared.push(name());
         }
         for answer in answers {
             match answer {
@@ -235,11 +255,31 @@ async fn ask_all(node: &Node, targets: &[Target]) -> Survey {
                 Ok((_, Answer::Member(MemberAnswer { cluster_id: id, keys, leader: Some(_), .. }), _)) => {
                     survey.cluster = Some(RunningCluster { target: name(), id, keys });
                 }
-                Ok((_, Answer::Member(MemberAnswer { is_retired: true, .. }), _)) => survey.occupied = Some(name()),
+                Ok((_, Answer::Member(MemberAnswer { is_retired: true, .. }), _)) => {
+                    survey.occupied = Some(name());
+                    survey.undeclared.push(name());
+                }
                 // Its cluster may be in an election, or its other nodes may be about to start.
                 Ok((_, Answer::Member(_), _)) => survey.ahead = Some(name()),
             }
         }
     }
     survey
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovery_that_has_lost_writes_makes_backups_incomparable() {
+        let backup = |position| Offer::Backup("a".into(), position);
+        for (earlier, later, is_conflict) in
+            [((2, 50), (2, 90), false), ((2, 50), (3, 50), false), ((2, 90), (3, 50), true)]
+        {
+            let (earlier, later) = (backup(earlier), backup(later));
+            assert_eq!([earlier.conflicts_with(&later), later.conflicts_with(&earlier)], [is_conflict; 2]);
+            assert_eq!([earlier.must_wait_for(&later), later.must_wait_for(&earlier)], [!is_conflict, false]);
+        }
+    }
 }
