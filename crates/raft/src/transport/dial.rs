@@ -231,8 +231,13 @@ impl Transport {
         if !is_expected && !self.peer_table().peers.is_empty() {
             return Err(DialError::Refused(answer.to_string()));
         }
+        // After a change of its address, a member answers where none was expected. So does its clone.
+        if !is_expected && !self.0.book.signed_peers().iter().any(|peer| peer.grant.public_key == key) {
+            return Ok(());
+        }
         let recorded = match (answer, is_expected) {
-            (HelloReply::LogLost(reason), true) => {
+            // A vote with such a log could lose writes. A restart ends a false alarm.
+            (HelloReply::LogLost(reason), _) => {
                 let hook = self.0.hooks.read().log_lost.clone();
                 if let Some(hook) = hook {
                     hook(reason);
@@ -240,12 +245,7 @@ impl Transport {
                 Ok(())
             }
             (_, true) => self.0.identity.mark_outdated().await,
-            (HelloReply::LogLost(_), false) => Ok(()),
-            // A member at a new address looks like its clone.
-            _ if self.0.book.signed_peers().iter().any(|peer| peer.grant.public_key == key) => {
-                self.0.identity.suspect_outdated().await
-            }
-            _ => Ok(()),
+            (_, false) => self.0.identity.suspect_outdated().await,
         };
         if let Err(error) = recorded {
             tracing::warn!(%error, "cannot record that the data directory is outdated: retrying at the next refusal");
