@@ -205,7 +205,11 @@ impl Session {
             self.keep(index, answer);
             match self.setting {
                 Setting::Restarts if has_worked => self.restart(ClusterChange::PowerCut(vec![0])).await?,
-                Setting::Restores if has_worked => drop(self.require(&self.prepare_restore().await?).await?),
+                Setting::Restores if has_worked => {
+                    self.require(&self.prepare_restore().await?).await?;
+                    // The jobs measure the pause from their next round, which must come before a jump.
+                    tokio::time::sleep(2 * JOB_PAUSE).await;
+                }
                 Setting::StepDowns if has_worked => self.step_down().await?,
                 _ => {}
             }
@@ -384,8 +388,6 @@ impl Session {
 
     /// Jumps beyond all expiries. No lease, no account and no token with an expiry may be left.
     pub async fn expect_clean_end(&self) -> StepResult {
-        // The jobs measure the pause after a restore from their next round.
-        tokio::time::sleep(2 * JOB_PAUSE).await;
         self.cluster.jump_clocks(LONGEST_TTL);
         let is_expiring = |key: &&Vec<u8>| [Kind::Lease as u8, Kind::TokenExpiry as u8].contains(&key[0]);
         let mut left = (0, 0);
