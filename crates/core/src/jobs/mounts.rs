@@ -92,12 +92,14 @@ fn begin_upgrade(core: &Core, unsealed: &UnsealedKeys, term: u64, mount: &Versio
 pub(crate) async fn run_periodic_work(core: &Core, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
     let router = core.mounts.table_of(unsealed, NamespaceId::ROOT).await?;
     let now = core.runtime.clock.boot();
-    let (mut busy, mut failure) = (false, None);
+    let (mut busy, mut failure, rotates) = (false, None, admits_rotation(core).await?);
     for found in router.all(MountClass::Secret).chain(router.all(MountClass::Auth)) {
         let mount = &found.record;
         let backend = core.mounts.describe(mount);
         if backend.periodic.is_none()
             || mount.upgrading
+            // The work stays due, so that it begins as soon as the pause ends.
+            || backend.rotates_by_schedule && !rotates
             || !core.mounts.memory.is_tick_due(&mount.uuid, backend.tick_every, now)
         {
             continue;
