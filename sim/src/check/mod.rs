@@ -229,6 +229,12 @@ fn split_by_cluster(evidence: &Evidence) -> Vec<Evidence> {
         } else if event.text == CLUSTER_DISCARDED {
             existing.pop();
         } else if let Some(node) = event.text.strip_prefix("wipe ").filter(|_| event.kind == "world") {
+            // A cluster that has run ends with the data of its only node.
+            let is_lost = |newest: &mut usize| {
+                of.iter().filter(|(_, its)| **its == *newest).map(|(name, _)| *name).eq([node])
+                    && clusters[*newest].events.iter().any(|event| event.kind == "raft")
+            };
+            existing.pop_if(is_lost);
             of.insert(node, existing.last().copied().unwrap_or(0));
         }
         let its = of.get(event.node.as_str()).copied().unwrap_or(usual);
@@ -266,6 +272,14 @@ mod tests {
         assert_eq!(found("crash n1", "n2"), 1);
         assert_eq!((found("new cluster on n2", "n2"), found("new cluster on n2", "n3")), (0, 0));
         assert_eq!(found("new cluster on n3", "n2"), 1, "n3 has its old data");
+        let rejoined = [
+            ("n1", "raft", leader),
+            ("world", "world", "new cluster on n2"),
+            ("n2", "raft", "role incarnation=2 term=1 role=leader last=1"),
+            ("world", "world", "wipe n2"),
+            ("n2", "raft", leader),
+        ];
+        assert_eq!(check_all(&evidence_from_events(&rejoined)).len(), 1, "n2 has returned to the first cluster");
         let two = evidence_from_events(&[("n1", "raft", leader), ("n2", "raft", leader)]);
         let at = |main| check_all(&Evidence { sites: SiteLayout { main, dr: 1, dr2: 0 }, ..two.clone() }).len();
         assert_eq!((at(1), at(2)), (0, 1));
