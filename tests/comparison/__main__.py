@@ -222,7 +222,8 @@ def main() -> bool:
             own.enable_audit()
         neighbours = Neighbours(own) if arguments.namespace else None
         mounts = {path: mount["body"] for path, mount in MOUNTS.items() if "body" in mount}
-        documents = fetch_document(vault, mounts), fetch_document(own, mounts)
+        of_vault = {path: body for path, body in mounts.items() if MOUNTS[path].get("in_vault", True)}
+        documents = fetch_document(vault, of_vault), fetch_document(own, mounts)
         shared = shared_rows(*documents)
         reads = [case for case in read_cases(*documents, shared) if has_all_outputs and matches(case.row.path, arguments.rows)]
         for server in (vault, control, own):

@@ -28,8 +28,8 @@ pub trait Leases: Sync {
     /// Data for renewal and revocation. It is stored, so each later release must read it.
     type Secret: DeserializeOwned + Send;
 
-    /// Returns the `ttl` and the `max_ttl` that the mount's settings give to a new lease now; 0 for no limit. They can only
-    /// shorten a renewal. `name` is the last part of the path that gave the lease, usually a role.
+    /// Returns the `ttl` and the `max_ttl` that the mount's settings give to a new lease now; 0 for no limit. `max_ttl` limits
+    /// each renewal, and `ttl` one without an increment. `name` is the last part of the path that gave the lease, usually a role.
     fn limits(&self, _name: &str, _txn: &mut dyn MountTxn) -> impl Future<Output = Result<RenewalLimits>> + Send {
         ready(Ok(RenewalLimits::default()))
     }

@@ -6,12 +6,15 @@ use serde_json::Value;
 use super::{MountedEndpoint, assert_none, enabling, fixture, list_mounted_endpoints, lists, mounts};
 use crate::compat::differential::pair::Pair;
 
-/// Returns the document of a Vault with all our types of mounts; `None` if Vault is not installed.
+/// Returns the document of a Vault with all our types of mounts that it has; `None` if Vault is not installed.
 pub(super) fn document(name: &str) -> Option<Value> {
     let pair = Pair::with_vault(name);
     let (vault, root) = (pair.vault.as_ref()?, [("X-Vault-Token", "root")]);
+    let listed = crate::support::backends::read_merged("tests/comparison/mounts.toml");
     for (mount, body) in mounts() {
-        assert_eq!(vault.ask("POST", &format!("/v1/{}", enabling(&mount)), &root, &body.to_string()).status, 204);
+        let status = vault.ask("POST", &format!("/v1/{}", enabling(&mount)), &root, &body.to_string()).status;
+        let is_lacking = listed[mount.trim_end_matches('/')]["in_vault"] == false;
+        assert_eq!(status, if is_lacking { 400 } else { 204 }, "{mount}: see in_vault in mounts.toml");
     }
     Some(vault.ask("GET", "/v1/sys/internal/specs/openapi", &root, "").ok())
 }
