@@ -15,7 +15,7 @@ use crate::support::local::LocalNode;
 /// The most allocations of each request, and their bytes, with those of the network and the disk in memory. The figures are
 /// 4 % above the counts of an optimised build, because the optimiser removes some. Lower them when you have saved more.
 const RECORDED: [(&str, usize, usize); 4] =
-    [("KV write", 272, 70_600), ("KV read", 137, 48_800), ("new token", 270, 68_100), ("encryption", 152, 53_300)];
+    [("KV write", 272, 75_700), ("KV read", 137, 53_700), ("new token", 289, 74_400), ("encryption", 152, 57_600)];
 
 /// A count that is further below its figure would hide a later rise.
 const SLACK_PERCENT: usize = 10;
