@@ -1,4 +1,4 @@
-//! The ways in which a proposal fails.
+//! The ways in which a proposal or a read index fails.
 
 /// The reason why a proposal failed, or may have failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,3 +34,8 @@ impl From<ProposeError> for holdfast_base::error::Error {
         }
     }
 }
+
+/// The reason why there is no read index.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("no read index: {0}")]
+pub struct ReadIndexError(pub String);

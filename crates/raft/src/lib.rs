@@ -9,11 +9,11 @@
 //! | `golden` | known bytes of the formats, for tests |
 //! | `start` | starts and stops a node, and connects its parts |
 //! | [`restore`], [`undo`], [`recover`], `survivors`, `peers_file` | replace the state or the membership on an operator's request |
-//! | [`Raft`], [`node`], `gate`, `group`, `membership`, [`leadership`], `failover`, `leader_health`, `leader_silences`, `own_conditions`, [`read_index`], [`ReadIndexError`], `read_batcher`, [`divergence`], `version_raise`, `log_retention`, [`log_steps`], `checkpoint`, [`scratch`], [`observer`] | the running Raft: proposals, reads, leadership and membership |
+//! | [`Raft`], [`node`], `gate`, `group`, `membership`, [`leadership`], `failover`, `leader_health`, `leader_silences`, `own_conditions`, [`read_index`], `read_batcher`, [`divergence`], `version_raise`, `log_retention`, [`log_steps`], `checkpoint`, [`scratch`], [`observer`] | the running Raft: proposals, reads, leadership and membership |
 //! | [`data_dir`], `trace_events` | opens log, state and identity together |
 //! | [`transport`], [`address_book`], [`join`], [`identity`] | who this node is, and its connections to the other members |
 //! | [`log`], [`state`], [`state_machine`], [`snapshot`], [`lineage`] | the log and the state on disk |
-//! | [`command`], [`sites`], [`types`], [`grant`], [`conditions`], [`version`], [`settings`], [`staged`], `set_hash`, `node_file`, `error` | formats, and values without a node |
+//! | [`command`], [`sites`], [`types`], [`grant`], [`conditions`], [`version`], [`settings`], [`staged`], `set_hash`, `node_file`, `error`, [`ReadIndexError`] | formats, and values without a node |
 #![forbid(unsafe_code)]
 #![cfg_attr(madsim, allow(unused_imports, reason = "its Instant is std's own, which needs no trait"))]
 
@@ -69,6 +69,5 @@ pub mod undo;
 pub mod version;
 mod version_raise;
 
-pub use error::ProposeError;
+pub use error::{ProposeError, ReadIndexError};
 pub use node::{MemberStatus, Raft};
-pub use read_index::ReadIndexError;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use crate::read_index::ReadIndexError;
+use crate::error::ReadIndexError;
 use holdfast_base::sync::Mutex;
 
 /// Maximum number of times that other tasks may run before the shared work begins.

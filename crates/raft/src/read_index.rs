@@ -9,16 +9,12 @@ use openraft::{RaftState, ReadPolicy};
 
 use crate::Raft;
 use crate::divergence::{self, ReadPoint};
+use crate::error::ReadIndexError;
 use crate::read_batcher::ReadBatcher;
 use crate::transport::MessageKind;
 use crate::types::{Incarnation, TypeConfig};
 use holdfast_base::runtime::delay::{DelayPoint, delay};
 use holdfast_base::sync::Mutex;
-
-/// The reason why there is no read index.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no read index: {0}")]
-pub struct ReadIndexError(pub String);
 
 pub type ReadIndexResult = Result<u64, ReadIndexError>;
 

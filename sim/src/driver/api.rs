@@ -6,7 +6,6 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::Driver;
-use super::rekey::json_strings;
 use crate::base::sites::Site;
 use crate::check::sealed::SEAL;
 use crate::cluster::http::HttpResponse;
@@ -282,3 +281,8 @@ impl Driver {
 pub const SHARES: usize = 3;
 /// Number of shares that unseal a node.
 pub const THRESHOLD: usize = 2;
+
+/// Returns the texts of a JSON list.
+pub(super) fn json_strings(list: &Value) -> Vec<String> {
+    list.as_array().into_iter().flatten().filter_map(|text| Some(text.as_str()?.to_string())).collect()
+}

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::api::{PAUSE, SHARES, THRESHOLD};
+use super::api::{PAUSE, SHARES, THRESHOLD, json_strings};
 use super::{Driver, StepResult};
 use crate::base::outcome::Violation;
 use crate::base::rng::SeededRng;
@@ -196,9 +196,4 @@ impl Driver {
 pub(super) fn json_body(answer: Option<HttpResponse>) -> Value {
     let body = answer.map_or(Value::Null, |answer| answer.body);
     body.get("data").filter(|data| data.is_object()).unwrap_or(&body).clone()
-}
-
-/// Returns the texts of a JSON list.
-pub(super) fn json_strings(list: &Value) -> Vec<String> {
-    list.as_array().into_iter().flatten().filter_map(|text| Some(text.as_str()?.to_string())).collect()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::rekey::json_strings;
+use super::api::json_strings;
 use super::{Driver, StepResult};
 use crate::base::outcome::Violation;
 use crate::config::self_init::FIRST_SECRET;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::{Driver, StepResult, api::PAUSE, rekey::json_strings};
+use super::{super::api::json_strings, Driver, StepResult, api::PAUSE};
 use crate::base::outcome::Violation;
 use crate::base::sites::Site;
 use crate::check::sealed::SEAL;

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::wording::join_names;
 use holdfast_core::journal::event::{Event, LOCKOUT};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::cluster_journal::{ClusterJournal, NodeHistory};
 use super::errors::Failure;
-use super::fault::join_names;
 use super::period::{SECOND, format_time};
 
 /// Number of keys that the sentence on a configuration names.

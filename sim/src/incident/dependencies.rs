@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::wording::join_names;
 use holdfast_base::telemetry::dependencies::{PARTS, REASONS};
 use holdfast_core::journal::event::{DEPENDENCY_MS, Event};
 use serde::Serialize;
 
 use super::cluster_journal::ClusterJournal;
-use super::fault::join_names;
 use super::period::Period;
 use crate::fault::dependencies::{DEPENDENCIES, Failure};
 use crate::scenario::cells::Cell;

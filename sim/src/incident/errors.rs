@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::wording::{format_duration_clause, join_names};
 use holdfast_core::journal::event::{HandshakeFailure, WINDOW_MS};
 use serde::Serialize;
 
 use super::cluster_journal::{ClusterJournal, NodeHistory};
-use super::fault::{format_duration_clause, join_names};
 use super::period::{Period, SECOND, merge, subtract};
 
 pub const WINDOW: i64 = WINDOW_MS as i64;

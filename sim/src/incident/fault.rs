@@ -1,10 +1,11 @@
 //! The faults that journals can show, and their sentences.
 
+use super::wording::{format_duration_clause, join_names};
 use holdfast_core::journal::event::HandshakeFailure;
 use serde::Serialize;
 
 use super::errors::Failure;
-use super::period::{Period, SECOND, format_length};
+use super::period::{Period, SECOND};
 
 /// A fault, or an operator's command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -277,18 +278,5 @@ impl Fault {
             FaultKind::Command { name } => format!("The scenario leaves out the call of {name}."),
             _ => return None,
         })
-    }
-}
-
-/// Returns words such as "for 3.0 s". `end` is the end of the journals.
-pub fn format_duration_clause(period: Period, end: i64) -> String {
-    let length = if period.length() < 100 { "a moment".to_string() } else { format_length(period.length()) };
-    if period.to >= end { format!("for {length}, until the journals end") } else { format!("for {length}") }
-}
-
-pub fn join_names(names: &[String]) -> String {
-    match names.split_last() {
-        Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
-        _ => names.concat(),
     }
 }

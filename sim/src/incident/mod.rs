@@ -16,6 +16,7 @@ mod processes;
 mod refusals;
 mod story;
 pub mod symptom;
+mod wording;
 
 use std::collections::{BTreeMap, BTreeSet};
 

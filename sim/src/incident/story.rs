@@ -1,11 +1,12 @@
 //! Tells an incident in sentences: what clients saw, what had changed, and what happened.
 
+use super::wording::{format_duration_clause, join_names};
 use holdfast_core::journal::event::{HandshakeFailure, RefusalReason};
 
 use super::changes::{Change, Topic};
 use super::dependencies::DependencyFailure;
 use super::errors::{ErrorPeriod, Failure, WINDOW};
-use super::fault::{Fault, FaultKind, format_duration_clause, join_names};
+use super::fault::{Fault, FaultKind};
 use super::period::{Period, SECOND, format_length, merge};
 use super::refusals::Refusal;
 use super::{Incident, NodeStates};

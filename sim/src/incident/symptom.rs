@@ -1,12 +1,13 @@
 //! Derives the outages that clients saw. An idle cluster has no writes either, so a period counts only if writes failed
 //! or no node could accept them. A successful write always ends an outage.
 
+use super::wording::{format_duration_clause, join_names};
 use holdfast_core::journal::event::{Event, SLOT_MS, Slot};
 use serde::Serialize;
 
 use super::cluster_journal::{ClusterJournal, NodeHistory};
 use super::errors::ErrorPeriod;
-use super::fault::{Fault, FaultKind, format_duration_clause, join_names};
+use super::fault::{Fault, FaultKind};
 use super::period::{Period, SECOND, merge, subtract};
 
 /// A shorter time without writes is no outage.

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use serde_json::{Map, Value, json};
 
-use super::{key_share, operator, optional_arg};
+use super::{key_share, optional_arg};
 use crate::cli::context::{Context, to_failure};
 use crate::cli::output::{self, Format, wrap_text};
 use crate::cli::{Failure, Outcome, table};
@@ -150,7 +150,9 @@ async fn init(attempt: &RootGeneration<'_>, args: &GenerateRoot) -> Outcome {
         return Err(Failure::local("Error initializing: cannot specify both -otp and -pgp-key"));
     }
     let pgp_key = match &args.pgp_key {
-        Some(file) => operator::read_pgp_keys(context, std::slice::from_ref(file)).await?.unwrap_or_default().concat(),
+        Some(file) => {
+            super::key_share::read_pgp_keys(context, std::slice::from_ref(file)).await?.unwrap_or_default().concat()
+        }
         None => String::new(),
     };
     let body = json!({ "otp": args.otp, "pgp_key": pgp_key });

@@ -2,11 +2,18 @@
 
 use std::io::IsTerminal;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
 use crate::cli::context::Context;
 use crate::cli::output::{self, wrap_text};
 use crate::cli::{Failure, data, prompt};
+use holdfast_node::seal::pgp;
+
+pub(super) const DEFAULT_SHARES: i64 = 5;
+
+pub(super) const DEFAULT_THRESHOLD: i64 = 3;
 
 /// Returns the key and the nonce to send. The key is the argument; `-` reads it from standard input. Without an
 /// argument the command asks for the key on the terminal, and prints the attempt's nonce after `label`.
@@ -70,4 +77,21 @@ fn prompt_for_share(context: &Context, nonce: &str, label: &str) -> Result<Strin
         );
         Failure::local(wrap_text(&text, 0))
     })
+}
+
+/// Reads PGP keys from files of any form and returns the binary form in base64.
+pub async fn read_pgp_keys(context: &Context, files: &[String]) -> Result<Option<Vec<String>>, Failure> {
+    let mut keys = Vec::new();
+    for file in files {
+        let path = file.trim().trim_start_matches('@');
+        if path.starts_with("keybase:") {
+            let text =
+                format!("{path}: keys from keybase are not supported: export the key to a file and give that file");
+            return Err(Failure::local(text));
+        }
+        let file = data::read_file_or_stdin(&context.runtime, path).await.map_err(Failure::local)?;
+        let key = pgp::read_key_file(&file).map_err(|error| Failure::local(format!("{path}: {error}")))?;
+        keys.push(STANDARD.encode(key));
+    }
+    Ok((!keys.is_empty()).then_some(keys))
 }

@@ -3,19 +3,18 @@
 use std::io::IsTerminal;
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use serde_json::{Value, json};
 
+use super::key_share::{DEFAULT_SHARES, DEFAULT_THRESHOLD, read_pgp_keys};
 use super::{
     audit_override, bench, diagnose, exact_args, generate_root, incident, key_share, optional_arg, raft, rekey, status,
 };
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
-use crate::cli::{EXIT_SERVER, Failure, Outcome, data, prompt, table, value};
+use crate::cli::{EXIT_SERVER, Failure, Outcome, prompt, table, value};
 use crate::client::api::{InitRequest, InitResponse, SealStatus};
 use crate::client::{ApiRequest, Client};
-use holdfast_node::seal::pgp;
 
 /// This command groups the subcommands for a cluster: initialize it, seal and unseal its nodes, manage its keys and
 /// its peers.
@@ -189,23 +188,6 @@ async fn init_status(context: &Context, client: &Client) -> Outcome {
     }
     output::print_line(if initialized { "Vault is initialized" } else { "Vault is not initialized" });
     Ok(code)
-}
-
-/// Reads PGP keys from files of any form and returns the binary form in base64.
-pub async fn read_pgp_keys(context: &Context, files: &[String]) -> Result<Option<Vec<String>>, Failure> {
-    let mut keys = Vec::new();
-    for file in files {
-        let path = file.trim().trim_start_matches('@');
-        if path.starts_with("keybase:") {
-            let text =
-                format!("{path}: keys from keybase are not supported: export the key to a file and give that file");
-            return Err(Failure::local(text));
-        }
-        let file = data::read_file_or_stdin(&context.runtime, path).await.map_err(Failure::local)?;
-        let key = pgp::read_key_file(&file).map_err(|error| Failure::local(format!("{path}: {error}")))?;
-        keys.push(STANDARD.encode(key));
-    }
-    Ok((!keys.is_empty()).then_some(keys))
 }
 
 fn init_json(request: &InitRequest, answer: &InitResponse) -> Value {
@@ -449,8 +431,6 @@ const CLUSTER_SEALED: &str = "The whole cluster is sealed; \"operator seal -node
     enter the unseal or recovery keys with \"operator unseal\". If there are none, restart a node.";
 
 const AUTO: &str = "Auto Unseal Options";
-pub(super) const DEFAULT_SHARES: i64 = 5;
-pub(super) const DEFAULT_THRESHOLD: i64 = 3;
 
 #[cfg(test)]
 mod tests {

@@ -4,7 +4,7 @@
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::{key_share, operator, optional_arg};
+use super::{key_share, optional_arg};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format, wrap_text};
 use crate::cli::{Failure, Outcome, table, value};
@@ -163,10 +163,10 @@ impl RekeyCommand<'_> {
 
     async fn init(&self) -> Outcome {
         let args = &self.args;
-        let pgp_keys = operator::read_pgp_keys(self.context, &args.pgp_keys).await?;
+        let pgp_keys = super::key_share::read_pgp_keys(self.context, &args.pgp_keys).await?;
         let body = json!({
-            "secret_shares": args.key_shares.unwrap_or(operator::DEFAULT_SHARES),
-            "secret_threshold": args.key_threshold.unwrap_or(operator::DEFAULT_THRESHOLD),
+            "secret_shares": args.key_shares.unwrap_or(super::key_share::DEFAULT_SHARES),
+            "secret_threshold": args.key_threshold.unwrap_or(super::key_share::DEFAULT_THRESHOLD),
             "stored_shares": 0,
             "pgp_keys": pgp_keys,
             "backup": args.backup,

@@ -15,7 +15,7 @@ use holdfast_base::runtime::{Entropy, Runtime};
 use holdfast_node::seal::SealKey;
 use holdfast_node::seal::auto::AutoSeal;
 use holdfast_node::self_init::claimants::Claim;
-use holdfast_node::self_init::founding::NodeName;
+use holdfast_node::self_init::claimants::NodeName;
 use holdfast_node::unseal::local_access::{AccessChallenge, AccessProof};
 
 const LOCAL: &str = "sys/generate-root/local";

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 use serde_json::{Map, Value};
 
-use super::parameters::names_of_field;
+use super::synonyms::names_of_field;
 use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Operation, Request, Result};
 

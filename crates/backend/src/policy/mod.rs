@@ -18,6 +18,7 @@ pub mod path;
 pub mod pattern;
 pub mod root_paths;
 pub mod rule_set;
+pub mod synonyms;
 pub mod template;
 
 pub use acl::{Acl, AclRequest, PolicyLayer, Verdict};

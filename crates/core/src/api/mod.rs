@@ -22,6 +22,9 @@ use holdfast_backend::logical::endpoint::EndpointInfo;
 use holdfast_backend::logical::marks::Recovery;
 use holdfast_backend::logical::route::OperationSpec;
 
+/// A response names at most this many restrictions of one kind.
+pub(crate) const WARNINGS_MAX: usize = 20;
+
 /// The endpoint of a request to one of the server's own mounts; `None` if the mount has no such path.
 #[derive(Clone, Copy)]
 pub(crate) enum BuiltinEndpoint {

@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use crate::request::authorize::merge_names;
-use crate::request::login::token_type_name;
 use crate::request::source_entities::identity_policies;
 use holdfast_backend::logical::{Auth, Response};
 use holdfast_backend::token::Entry;
@@ -53,4 +52,8 @@ pub(crate) fn take(response: &mut Response, is_audited: bool) -> Option<Box<Issu
     let has_new_entity = remove(NEW_ENTITY).is_some();
     let display_name = remove(DISPLAY_NAME).filter(|_| is_audited)?;
     Some(Box::new(IssuedToken { auth: auth.clone(), display_name, has_new_entity }))
+}
+
+pub(crate) fn token_type_name(entry: &Entry) -> &'static str {
+    if entry.batch { "batch" } else { "service" }
 }

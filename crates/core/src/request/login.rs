@@ -286,7 +286,3 @@ fn is_batch(mount: &Mount, params: &TokenParams) -> bool {
     };
     kind.makes_batch(None)
 }
-
-pub(crate) fn token_type_name(entry: &Entry) -> &'static str {
-    if entry.batch { "batch" } else { "service" }
-}

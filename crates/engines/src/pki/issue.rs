@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::{Map, json};
+use x509_cert::der::Tagged;
 use x509_cert::der::asn1::ObjectIdentifier;
-use x509_cert::der::{Encode, Tagged};
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::KeyUsages;
 use x509_cert::ext::pkix::SubjectAltName;
@@ -20,7 +20,7 @@ use super::chain::{IssuerGraph, is_root};
 use super::constraints::{Constraints, check_leaf_names};
 use super::csr_extensions::{copy_to_leaf, extensions, merge_alt_names, warn_of_replaced};
 use super::encoded::OriginalDer;
-use super::key_pair::{self, PkiKeyPair, RsaSignatureForm};
+use super::key_pair::{self, PkiKeyPair, RsaSignatureForm, key_type_and_bits};
 use super::keys::generate_key_pair;
 use super::output::{OutputFormat, add_private_key};
 use super::role::{Role, merge_request_fields};
@@ -330,37 +330,6 @@ fn check_key(role: &Role, public: &SubjectPublicKeyInfoOwned) -> Result<()> {
         )));
     }
     Ok(())
-}
-
-/// Returns the type and length of a public key.
-pub(super) fn key_type_and_bits(public: &SubjectPublicKeyInfoOwned) -> (&'static str, i64) {
-    let oid = public.algorithm.oid.to_string();
-    match oid.as_str() {
-        "1.2.840.113549.1.1.1" => {
-            let bits = public.to_der().ok().and_then(|der| {
-                let (_, read) =
-                    <x509_parser::x509::SubjectPublicKeyInfo<'_> as x509_parser::prelude::FromDer<_>>::from_der(&der)
-                        .ok()?;
-                match read.parsed().ok()? {
-                    x509_parser::public_key::PublicKey::RSA(key) => i64::try_from(key.key_size()).ok(),
-                    _ => None,
-                }
-            });
-            ("rsa", bits.unwrap_or(0))
-        }
-        "1.2.840.10045.2.1" => {
-            // An uncompressed point: the byte 04 and two numbers.
-            let bits = match public.subject_public_key.raw_bytes().len() {
-                65 => 256,
-                97 => 384,
-                133 => 521,
-                _ => 0,
-            };
-            ("ec", bits)
-        }
-        "1.3.101.112" => ("ed25519", 0),
-        _ => ("", 0),
-    }
 }
 
 /// Returns the common name of a CSR.

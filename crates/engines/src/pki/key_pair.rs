@@ -4,8 +4,8 @@ use pkcs1::{RsaPssParams, TrailerField};
 use rcgen::{KeyPair, SigningKey};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde::{Deserialize, Serialize};
-use x509_cert::der::Decode;
 use x509_cert::der::asn1::{Any, AnyRef, BitString, Null, ObjectIdentifier};
+use x509_cert::der::{Decode, Encode};
 use x509_cert::spki::{
     AlgorithmIdentifier, AlgorithmIdentifierOwned, AlgorithmIdentifierRef, SubjectPublicKeyInfoOwned,
 };
@@ -195,3 +195,34 @@ const MGF1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.
 const SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.1");
 const SHA384: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.2");
 const SHA512: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.3");
+
+/// Returns the type and length of a public key.
+pub(super) fn key_type_and_bits(public: &SubjectPublicKeyInfoOwned) -> (&'static str, i64) {
+    let oid = public.algorithm.oid.to_string();
+    match oid.as_str() {
+        "1.2.840.113549.1.1.1" => {
+            let bits = public.to_der().ok().and_then(|der| {
+                let (_, read) =
+                    <x509_parser::x509::SubjectPublicKeyInfo<'_> as x509_parser::prelude::FromDer<_>>::from_der(&der)
+                        .ok()?;
+                match read.parsed().ok()? {
+                    x509_parser::public_key::PublicKey::RSA(key) => i64::try_from(key.key_size()).ok(),
+                    _ => None,
+                }
+            });
+            ("rsa", bits.unwrap_or(0))
+        }
+        "1.2.840.10045.2.1" => {
+            // An uncompressed point: the byte 04 and two numbers.
+            let bits = match public.subject_public_key.raw_bytes().len() {
+                65 => 256,
+                97 => 384,
+                133 => 521,
+                _ => 0,
+            };
+            ("ec", bits)
+        }
+        "1.3.101.112" => ("ed25519", 0),
+        _ => ("", 0),
+    }
+}

@@ -91,7 +91,7 @@ pub(super) async fn list_detailed(mut call: Call<'_>) -> Result<Response> {
         let common_name = common_name
             .and_then(|name| holdfast_base::x509::decode_name_text(name.attr_value().tag().0, name.as_slice()));
         let (kind, bits) = match Certificate::from_der(&der) {
-            Ok(certificate) => super::issue::key_type_and_bits(&certificate.tbs_certificate.subject_public_key_info),
+            Ok(certificate) => super::key_pair::key_type_and_bits(&certificate.tbs_certificate.subject_public_key_info),
             Err(_) => ("", 0),
         };
         let shown = json!({

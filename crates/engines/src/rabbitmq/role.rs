@@ -10,6 +10,10 @@ use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::{Call, MountTxn, json as record};
 use holdfast_base::text::json::parse_field;
 
+pub(super) const VHOSTS_EXAMPLE: &str = r#"{"/": {"configure": "", "write": ".*", "read": ".*"}}"#;
+
+pub(super) const TOPICS_EXAMPLE: &str = r#"{"/": {"amq.topic": {"write": "^orders", "read": ".*"}}}"#;
+
 pub(super) const ROLES: &str = "roles/";
 
 /// Maximum number of permissions of a role. Each one costs a request to RabbitMQ while the client waits.
@@ -56,11 +60,11 @@ pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
 
 pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Response> {
     let tags = call.request.text("tags")?.unwrap_or_default();
-    let vhosts = parse_object(call.request, "vhosts", super::routes::VHOSTS_EXAMPLE)?;
+    let vhosts = parse_object(call.request, "vhosts", VHOSTS_EXAMPLE)?;
     if tags.is_empty() && vhosts.is_none() {
         return Err(Error::invalid("a role needs tags or vhosts"));
     }
-    let vhost_topics = parse_object(call.request, "vhost_topics", super::routes::TOPICS_EXAMPLE)?.unwrap_or_default();
+    let vhost_topics = parse_object(call.request, "vhost_topics", TOPICS_EXAMPLE)?.unwrap_or_default();
     let role = Role { tags, vhosts: vhosts.unwrap_or_default(), vhost_topics };
     let topics: usize = role.vhost_topics.values().map(|exchanges| exchanges.len().max(1)).sum();
     if role.vhosts.len() + topics > PERMISSIONS_MAX {

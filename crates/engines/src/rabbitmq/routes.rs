@@ -1,13 +1,11 @@
 //! The endpoints of `rabbitmq`.
 
+use super::role::{TOPICS_EXAMPLE, VHOSTS_EXAMPLE};
 use super::{config, role, user};
 use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::fields::{self, AFTER, KEYS, LIMIT};
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
-
-pub(super) const VHOSTS_EXAMPLE: &str = r#"{"/": {"configure": "", "write": ".*", "read": ".*"}}"#;
-pub(super) const TOPICS_EXAMPLE: &str = r#"{"/": {"amq.topic": {"write": "^orders", "read": ".*"}}}"#;
 
 const NAME: Field = Field::new("name", FieldKind::Text, "Name of the role.");
 const LEASE_FIELDS: &[Field] = &[

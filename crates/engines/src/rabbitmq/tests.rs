@@ -15,7 +15,7 @@ fn mount(template: &str) -> TestMount<RabbitMq> {
         "username_template": template, "verify_connection": false,
     });
     mount.update("config/connection", connection).unwrap();
-    mount.update("roles/app", json!({ "vhosts": routes::VHOSTS_EXAMPLE })).unwrap();
+    mount.update("roles/app", json!({ "vhosts": super::role::VHOSTS_EXAMPLE })).unwrap();
     mount
 }
 

@@ -5,12 +5,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::config::Config;
-use super::iam::request_error;
 use crate::http_client;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{Call, ExternalContext, fields, json as record};
 use holdfast_outbound::Http;
-use holdfast_outbound::aws::{self, Iam, Keys, Service};
+use holdfast_outbound::aws::{self, Iam, Keys, Refusal, Service};
 
 /// Folder with one record for each account.
 const ACCOUNTS: &str = "sts/";
@@ -100,4 +99,32 @@ pub(super) async fn build_iam_client(
         None => own,
     };
     Iam::new(client, home, &config.iam_endpoint).await.map_err(|error| request_error(Service::Iam, error))
+}
+
+/// Returns the error for a failed request of this server.
+pub(super) fn request_error(service: Service, error: aws::Error) -> Error {
+    let name = service.id();
+    match &error {
+        aws::Error::Settings(_) => Error::invalid(format!("cannot ask AWS {name}: {error}")),
+        aws::Error::Credentials { .. } => Error::invalid(format!(
+            "no credentials for AWS IAM: config/client has no usable access_key and secret_key, and the server has no \
+             identity at AWS: {error}"
+        )),
+        aws::Error::Unanswered(_) => Error::Unavailable(format!("AWS {name} did not answer: {error}")),
+        aws::Error::Refused(refusal) if is_throttled(refusal.status, &refusal.code) => {
+            Error::Unavailable(format!("AWS {name} has throttled a request of this server: {error}"))
+        }
+        aws::Error::Refused(Refusal { status: 400..500, .. }) => {
+            Error::invalid(format!("AWS {name} refused a request of this server: {error}"))
+        }
+        aws::Error::Refused(Refusal { status, .. }) => {
+            Error::Unavailable(format!("AWS {name} returned status {status}"))
+        }
+    }
+}
+
+/// AWS reports most throttling with status 400.
+pub(super) fn is_throttled(status: u16, code: &str) -> bool {
+    let has_code = ["Throttling", "ThrottlingException", "RequestLimitExceeded"].contains(&code);
+    status == 429 || has_code
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::accounts;
+use super::accounts::request_error;
 use super::config::{self, Config};
 use super::principal::CallerIdentity;
 use super::role::Role;
@@ -13,7 +14,7 @@ use crate::roles;
 use holdfast_backend::ExternalContext;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::sync::Mutex;
-use holdfast_outbound::aws::{self, Refusal, Service};
+use holdfast_outbound::aws::{self, Service};
 use holdfast_outbound::xml::only_text;
 
 /// Name of the mount's memory for the paths of IAM roles. The path of a role never changes.
@@ -134,34 +135,6 @@ async fn look_up_principal(arn: &str, config: &Config, outside: &mut ExternalCon
              account to config/sts",
             known.arn
         ))),
-    }
-}
-
-/// AWS reports most throttling with status 400.
-pub(super) fn is_throttled(status: u16, code: &str) -> bool {
-    let has_code = ["Throttling", "ThrottlingException", "RequestLimitExceeded"].contains(&code);
-    status == 429 || has_code
-}
-
-/// Returns the error for a failed request of this server.
-pub(super) fn request_error(service: Service, error: aws::Error) -> Error {
-    let name = service.id();
-    match &error {
-        aws::Error::Settings(_) => Error::invalid(format!("cannot ask AWS {name}: {error}")),
-        aws::Error::Credentials { .. } => Error::invalid(format!(
-            "no credentials for AWS IAM: config/client has no usable access_key and secret_key, and the server has no \
-             identity at AWS: {error}"
-        )),
-        aws::Error::Unanswered(_) => Error::Unavailable(format!("AWS {name} did not answer: {error}")),
-        aws::Error::Refused(refusal) if is_throttled(refusal.status, &refusal.code) => {
-            Error::Unavailable(format!("AWS {name} has throttled a request of this server: {error}"))
-        }
-        aws::Error::Refused(Refusal { status: 400..500, .. }) => {
-            Error::invalid(format!("AWS {name} refused a request of this server: {error}"))
-        }
-        aws::Error::Refused(Refusal { status, .. }) => {
-            Error::Unavailable(format!("AWS {name} returned status {status}"))
-        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! `config/rotate-root`: replaces the access key of `config/client`. [`root_key`] has the steps.
 
 use super::accounts;
+use super::accounts::request_error;
 use super::config::{self, Config};
-use super::iam::request_error;
 use holdfast_backend::logical::Result;
 use holdfast_backend::rotation::cloud_key::ListedKey;
 use holdfast_backend::rotation::root_key::{self, RootKey};

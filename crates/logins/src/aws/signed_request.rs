@@ -236,7 +236,7 @@ pub(super) async fn send_to_sts(question: &Value, outside: ExternalContext<'_>) 
             read.whole_arn = iam::fetch_full_arn(&read, question["role"].as_str().unwrap_or_default(), outside).await?;
             Ok(attach_question(json!(read), question))
         }
-        status if iam::is_throttled(status, &code) => {
+        status if super::accounts::is_throttled(status, &code) => {
             Err(Error::Unavailable("AWS STS has throttled the request".into()))
         }
         400..500 => Ok(Value::Null),

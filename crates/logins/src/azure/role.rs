@@ -4,11 +4,21 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::place::{Place, Resource};
-use super::routes::OLDER_ROLE_FIELDS;
 use crate::cloud_api::is_same;
 use crate::roles;
+use holdfast_backend::logical::route::{Field, field_named};
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::token_params::OLDER_FIELDS;
 use holdfast_backend::{Call, Effect, TokenParams};
+
+/// All older names but `bound_cidrs`.
+pub(super) const OLDER_ROLE_FIELDS: [Field; 5] = [
+    field_named(&OLDER_FIELDS, "max_ttl"),
+    field_named(&OLDER_FIELDS, "num_uses"),
+    field_named(&OLDER_FIELDS, "period"),
+    field_named(&OLDER_FIELDS, "policies"),
+    field_named(&OLDER_FIELDS, "ttl"),
+];
 
 pub(super) const NO_IDENTITIES: &str =
     "the role lets nobody in: it needs bound_service_principal_ids or bound_group_ids, which may be `*`";

@@ -1,14 +1,14 @@
 //! The endpoints of `azure`.
 
-use super::role::Role;
+use super::role::{OLDER_ROLE_FIELDS, Role};
 use super::{config, login, rotation};
 use crate::cloud_api::ENTERPRISE_FIELDS;
 use crate::roles;
 use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::fields::ROOT_ROTATION;
 use holdfast_backend::logical::endpoint::{delete, read, update};
-use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
-use holdfast_backend::token_params::{self, OLDER_FIELDS};
+use holdfast_backend::logical::route::{Field, FieldKind, joined};
+use holdfast_backend::token_params::{self};
 
 const SETTINGS: &[Field] = &[
     Field::new("tenant_id", FieldKind::Text, "The tenant whose identities may log in; by default AZURE_TENANT_ID.")
@@ -67,14 +67,6 @@ const OWN_ROLE_FIELDS: &[Field] = &[
     Field::new("bound_resource_groups", FieldKind::List, "Resource groups of the resources that may log in.").main(),
     Field::new("bound_locations", FieldKind::List, "Locations of the resources that may log in, such as `westeurope`."),
     Field::new("bound_scale_sets", FieldKind::List, "Scale sets whose machines may log in."),
-];
-/// All older names but `bound_cidrs`.
-pub(super) const OLDER_ROLE_FIELDS: [Field; 5] = [
-    field_named(&OLDER_FIELDS, "max_ttl"),
-    field_named(&OLDER_FIELDS, "num_uses"),
-    field_named(&OLDER_FIELDS, "period"),
-    field_named(&OLDER_FIELDS, "policies"),
-    field_named(&OLDER_FIELDS, "ttl"),
 ];
 const ROLE_FIELDS: &[Field] = joined![OWN_ROLE_FIELDS, &token_params::FIELDS, &OLDER_ROLE_FIELDS];
 

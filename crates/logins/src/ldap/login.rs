@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::config::{self, Config, DEREFERENCE, fill_filter_template};
 use super::mappings::{self, MappingKind};
-use super::names::{UserEntry, UserNames};
+use super::names::{NO_ATTRIBUTES, UserEntry, UserNames, build_user_filter};
 use super::refused_passwords::RefusedPasswords;
 use crate::cloud_api::{attach_question, current_reply};
 use holdfast_backend::logical::{Error, Result};
@@ -328,24 +328,6 @@ pub(super) fn binddn_error() -> Error {
     Error::Unavailable("the LDAP directory refused binddn and bindpass of the configuration".into())
 }
 
-/// The search filter for a user: `userfilter`, which may keep out people who have a right password. If the user has
-/// already logged in at the directory with one name, the filter has only that name: another name could belong to another
-/// user.
-pub(super) fn build_user_filter(config: &Config, username: &str, by_search: bool) -> Result<String> {
-    let name = escape(username);
-    let with = |attribute: &str, name: &str| {
-        fill_filter_template("userfilter", config.userfilter(), &[("UserAttr", attribute), ("Username", name)])
-    };
-    if config.upndomain.is_empty() {
-        return with(config.userattr(), &name);
-    }
-    let principal = with("userPrincipalName", &format!("{name}@{}", escape(&config.upndomain)))?;
-    Ok(match by_search && config.enable_samaccountname_login {
-        true => format!("(|{principal}{})", with("sAMAccountName", &name)?),
-        false => principal,
-    })
-}
-
 /// Finds accounts that are locked or expired, or whose entry or password is younger than the login at `since`. It names the
 /// attributes of OpenLDAP, 389 Directory Server, FreeIPA and Active Directory; an unknown one matches nothing.
 fn ended_account_filter(now: UnixTime, since: Option<UnixTime>) -> String {
@@ -405,9 +387,6 @@ async fn search_groups(
     let search = Search { base: &config.groupdn, filter: &filter, attribute: config.groupattr() };
     Ok(directory.search(&search, dereference).await?.into_iter().flat_map(|found| group_names(config, found)).collect())
 }
-
-/// Asks for an entry without attributes (RFC 4511, section 4.5.1.8).
-pub(super) const NO_ATTRIBUTES: &str = "1.1";
 
 async fn search_token_groups(
     config: &Config,

@@ -4,9 +4,12 @@
 use holdfast_backend::MountTxn;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_ldap::connection::{LdapConnection, Search};
+use holdfast_ldap::filter::escape;
 
-use super::config::Config;
-use super::login::{NO_ATTRIBUTES, build_user_filter};
+use super::config::{Config, fill_filter_template};
+
+/// Asks for an entry without attributes (RFC 4511, section 4.5.1.8).
+pub(super) const NO_ATTRIBUTES: &str = "1.1";
 
 /// Stands for the name while the filter is examined. No escaping changes it.
 const MARKER: &str = "0name0of0the0login0";
@@ -100,6 +103,24 @@ impl UserNames {
         let listed = own.into_iter().find(|name| all.contains(name) || usual.as_ref() == Some(name));
         Ok(listed.or(all.into_iter().next()).unwrap_or(typed))
     }
+}
+
+/// The search filter for a user: `userfilter`, which may keep out people who have a right password. If the user has
+/// already logged in at the directory with one name, the filter has only that name: another name could belong to another
+/// user.
+pub(super) fn build_user_filter(config: &Config, username: &str, by_search: bool) -> Result<String> {
+    let name = escape(username);
+    let with = |attribute: &str, name: &str| {
+        fill_filter_template("userfilter", config.userfilter(), &[("UserAttr", attribute), ("Username", name)])
+    };
+    if config.upndomain.is_empty() {
+        return with(config.userattr(), &name);
+    }
+    let principal = with("userPrincipalName", &format!("{name}@{}", escape(&config.upndomain)))?;
+    Ok(match by_search && config.enable_samaccountname_login {
+        true => format!("(|{principal}{})", with("sAMAccountName", &name)?),
+        false => principal,
+    })
 }
 
 #[cfg(test)]

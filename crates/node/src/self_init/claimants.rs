@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Notify;
 
-use super::founding::{CLAIMANTS_MAX, NodeName};
 use crate::Node;
 use crate::seal::SealKey;
 use crate::seal::auto::{AutoSeal, SealKeyCopy};
@@ -19,6 +18,17 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::grant::SignatureBytes;
+
+/// A node, at whichever address it is reached.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeName {
+    /// The incarnation of the data directory, in hex.
+    pub incarnation: String,
+    pub node_id: String,
+}
+
+/// Maximum number of stored claimants, since a claim needs no token.
+pub(super) const CLAIMANTS_MAX: usize = 128;
 
 /// Time that a claim waits for the search for its node. It is shorter than the claimant's deadline.
 const SEARCH_WAIT: Duration = Duration::from_secs(2);

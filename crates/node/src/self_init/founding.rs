@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
 
+use super::claimants::{CLAIMANTS_MAX, NodeName};
 use super::{claimants, progress};
 use crate::Node;
 use crate::seal::InitResult;
@@ -24,19 +25,8 @@ use holdfast_base::runtime::failpoint::mark;
 /// File in the data directory with a [`FoundingRecord`].
 const FOUNDING_FILE: &str = "founding";
 
-/// Maximum number of stored claimants, since a claim needs no token.
-pub(super) const CLAIMANTS_MAX: usize = 128;
-
 /// Maximum length of each part of a [`NodeName`] in bytes.
 const NAME_BYTES_MAX: usize = 128;
-
-/// A node, at whichever address it is reached.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeName {
-    /// The incarnation of the data directory, in hex.
-    pub incarnation: String,
-    pub node_id: String,
-}
 
 /// The state of the founding that must outlive a crash.
 #[derive(Default, Serialize, Deserialize)]

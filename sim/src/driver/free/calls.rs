@@ -13,7 +13,8 @@ use crate::base::sites::Site;
 use crate::check::operator::FOLDER;
 use crate::cluster::http::HttpResponse;
 use crate::driver::Driver;
-use crate::driver::rekey::{RekeyOutcome, UNSEAL_FORMS, json_strings};
+use crate::driver::api::json_strings;
+use crate::driver::rekey::{RekeyOutcome, UNSEAL_FORMS};
 use crate::driver::replication::{DR, PATIENCE, wait_or_time_out};
 
 /// Time that the operator waits for an answer. It is longer than all waits of the server.

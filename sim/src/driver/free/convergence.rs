@@ -14,7 +14,7 @@ use crate::base::rng::SeededRng;
 use crate::base::sites::Site;
 use crate::check::operator::{NodeSurvey, OperatorJournal, honest_readiness, one_site_serves};
 use crate::driver::StepResult;
-use crate::driver::rekey::json_strings;
+use crate::driver::api::json_strings;
 
 /// Longest time until the sites have settled. A promoted site that its former primary has refused pauses for 30 s.
 const SETTLE_WITHIN: Duration = Duration::from_secs(60);

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::changed_rules::ChangedRules;
-use super::outcome::Doubt;
 use crate::cli::Failure;
 use crate::cli::context::Context;
 use crate::client::{ApiRequest, ApiSecret, Client};
@@ -16,6 +15,20 @@ use holdfast_backend::policy::{Policy, builtin};
 use holdfast_base::runtime::UnixTime;
 use holdfast_node::identity::template::resolve_placeholder;
 use holdfast_node::identity::{Alias, Entity, Group};
+
+/// The reason why a request cannot be decided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Doubt {
+    HashedParameter,
+    HashedPath,
+    Policy,
+    Entity,
+    Mount,
+    Operation,
+    Objects,
+    Namespace,
+    Shortened,
+}
 
 /// The caches are emptied when they have this number of rules and records, about 50 MiB.
 const WEIGHT_MAX: usize = 200_000;

@@ -1,11 +1,12 @@
 //! Compares the decisions of two sets of rules about a request whose parameters may be hashed.
 
-use super::loader::RuleSets;
+use super::loader::{Doubt, RuleSets};
 use crate::cli::commands::audit_entry::is_hashed;
 use holdfast_backend::logical::route::Field;
 use holdfast_backend::policy::aliases::MountAliases;
 use holdfast_backend::policy::explanation::Explanation;
-use holdfast_backend::policy::parameters::{Parameters, names_of_field};
+use holdfast_backend::policy::parameters::Parameters;
+use holdfast_backend::policy::synonyms::names_of_field;
 use holdfast_backend::policy::{AclRequest, EndpointTerms};
 
 /// The effect of the new text on a request.
@@ -17,20 +18,6 @@ pub(super) enum Change {
     Denied,
     Allowed,
     Unknown(Doubt),
-}
-
-/// The reason why a request cannot be decided.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Doubt {
-    HashedParameter,
-    HashedPath,
-    Policy,
-    Entity,
-    Mount,
-    Operation,
-    Objects,
-    Namespace,
-    Shortened,
 }
 
 #[derive(Debug, PartialEq)]

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::outcome::{Change, Doubt};
+use super::loader::Doubt;
+use super::outcome::Change;
 use crate::cli::commands::audit_entry::AuditEntry;
 use crate::cli::commands::policy_explain::{EXIT_DENIED, EXIT_UNKNOWN};
 use crate::cli::table;

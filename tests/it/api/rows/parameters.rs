@@ -2,7 +2,8 @@
 
 use holdfast_backend::logical::Operation;
 use holdfast_backend::logical::route::{FieldKind, TextForm};
-use holdfast_backend::policy::parameters::{Parameters, names_of_field};
+use holdfast_backend::policy::parameters::Parameters;
+use holdfast_backend::policy::synonyms::names_of_field;
 use serde_json::{Map, json};
 
 use super::{assert_none, list_mounted_endpoints};

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use crate::Core;
+use crate::api::WARNINGS_MAX;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::records::RecordCursor;
 use crate::api::identity::{
     LookupBy, alias_to_json, check_name_not_denied, check_not_denied, optional_text, policies_to_store,
 };
-use crate::api::references::WARNINGS_MAX;
 use crate::api::references::policies::{merge_warnings, rename_warnings};
 use holdfast_backend::fields::check_write_path;
 use holdfast_backend::logical::list_page::ListPage;

@@ -12,8 +12,9 @@ mod upper_members;
 use serde_json::{Value, json};
 
 use crate::Core;
+use crate::api::WARNINGS_MAX;
 use crate::api::endpoint::{Endpoint, EndpointContext};
-use crate::api::references::{WARNINGS_MAX, warnings_or_failure};
+use crate::api::references::warnings_or_failure;
 use crate::request::restrictions::Restriction;
 use holdfast_backend::logical::endpoint::EndpointInfo;
 use holdfast_backend::logical::{Error, Response, Result};

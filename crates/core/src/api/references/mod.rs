@@ -5,6 +5,7 @@ pub(crate) mod policies;
 mod users;
 
 use crate::Core;
+use crate::api::WARNINGS_MAX;
 use crate::api::endpoint::EndpointContext;
 use crate::api::sys::quotas;
 use crate::jobs::revocable_leases::check_leases_revocable;
@@ -13,9 +14,6 @@ use holdfast_base::records::schema::{self, Kind};
 use holdfast_node::identity::twins;
 use holdfast_node::mounts::table::{Mount, MountClass};
 use holdfast_node::namespace::Namespace;
-
-/// A response names at most this many restrictions of one kind.
-pub(crate) const WARNINGS_MAX: usize = 20;
 
 /// A search that can only lead to warnings ends after this many records, so that it never delays an urgent change.
 const SEARCHED_RECORDS_MAX: usize = 10_000;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
+use super::tune::full_path;
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, Recovery, delete, read, serve, update};
 use crate::api::references::{MountChange, update_references};
@@ -345,13 +346,4 @@ async fn check_no_lower_mount(core: &Core, context: &mut EndpointContext<'_>, cl
     let inner = full_path(class, inner.strip_prefix("auth/").unwrap_or(inner));
     let exists = core.mounts.table_of(unsealed, owner.id()).await?.by_path(&inner).is_some();
     if exists { Err(lower_namespace_error("mount", &owner)) } else { Ok(()) }
-}
-
-/// Returns the canonical path of a mount, as in its record.
-pub(super) fn full_path(class: MountClass, path: &str) -> String {
-    let path = path.trim_end_matches('/');
-    match class {
-        MountClass::Secret => format!("{path}/"),
-        MountClass::Auth => format!("auth/{path}/"),
-    }
 }

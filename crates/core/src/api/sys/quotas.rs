@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::Core;
+use crate::api::WARNINGS_MAX;
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
-use crate::api::references::WARNINGS_MAX;
 use crate::request::lease_counts::{self, LeaseCountQuota};
 use crate::request::rate_limits::{COMMON, QuotaConfig, RULES, RateLimit, rule_key};
 use holdfast_backend::fields;

@@ -7,7 +7,6 @@ use serde_json::{Map, Value};
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, read, serve, update};
 use crate::api::references::{MountChange, update_references};
-use crate::api::sys::mounts::full_path;
 use crate::jobs::mount_transfer::check_record_sizes;
 use crate::request::audit::reveals_foreign_tokens;
 use holdfast_backend::logical::endpoint::OperationHandler;
@@ -344,4 +343,13 @@ fn invalid_duration_message(text: &str) -> String {
 /// Wraps an object in a request, whose accessors convert types as leniently as for request fields.
 fn wrap_in_request(data: &Map<String, Value>) -> Request {
     Request { data: data.clone(), ..Request::internal("") }
+}
+
+/// Returns the canonical path of a mount, as in its record.
+pub(super) fn full_path(class: MountClass, path: &str) -> String {
+    let path = path.trim_end_matches('/');
+    match class {
+        MountClass::Secret => format!("{path}/"),
+        MountClass::Auth => format!("auth/{path}/"),
+    }
 }

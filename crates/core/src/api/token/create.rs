@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::roles::invalid_duration_message;
 use super::*;
 use crate::api::token::roles::find_role;
 use crate::request::issued_token;
@@ -407,22 +408,6 @@ fn parse_duration(request: &Request, field: &str) -> Result<Option<Duration>> {
         Some(duration) => Ok(Some(duration)),
         None => Err(Error::invalid(invalid_duration_message(&text))),
     }
-}
-
-/// Returns Go's error for an invalid duration.
-pub(super) fn invalid_duration_message(text: &str) -> String {
-    let is_number = |c: char| c.is_ascii_digit() || c == '.';
-    let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
-    while rest.starts_with(is_number) {
-        let unit = rest.trim_start_matches(is_number);
-        rest = unit.trim_start_matches(|c| !is_number(c));
-        match &unit[..unit.len() - rest.len()] {
-            "" => return format!("time: missing unit in duration {text:?}"),
-            "ns" | "us" | "µs" | "ms" | "s" | "m" | "h" => {}
-            unknown => return format!("time: unknown unit {unknown:?} in duration {text:?}"),
-        }
-    }
-    format!("time: invalid duration {text:?}")
 }
 
 /// Returns `token`, or `token-` and the given name. A dash replaces each character that is not a letter, digit or dash,

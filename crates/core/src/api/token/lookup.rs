@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::request::login::token_type_name;
+use crate::request::issued_token::token_type_name;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::token::{keys, ttl};
 use holdfast_base::records::namespace::NamespaceId;

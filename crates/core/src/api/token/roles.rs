@@ -5,7 +5,6 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api::token::create::invalid_duration_message;
 use holdfast_backend::policy::name::{normalize_for_token, normalize_list};
 use holdfast_backend::token::Role;
 use holdfast_backend::token::cidr::Cidr;
@@ -215,4 +214,20 @@ fn role_to_json(name: &str, role: &Role) -> Value {
         data["token_num_uses"] = json!(role.num_uses);
     }
     data
+}
+
+/// Returns Go's error for an invalid duration.
+pub(super) fn invalid_duration_message(text: &str) -> String {
+    let is_number = |c: char| c.is_ascii_digit() || c == '.';
+    let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
+    while rest.starts_with(is_number) {
+        let unit = rest.trim_start_matches(is_number);
+        rest = unit.trim_start_matches(|c| !is_number(c));
+        match &unit[..unit.len() - rest.len()] {
+            "" => return format!("time: missing unit in duration {text:?}"),
+            "ns" | "us" | "µs" | "ms" | "s" | "m" | "h" => {}
+            unknown => return format!("time: unknown unit {unknown:?} in duration {text:?}"),
+        }
+    }
+    format!("time: invalid duration {text:?}")
 }

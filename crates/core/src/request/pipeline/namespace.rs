@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 
+use super::progress::{NamespaceRefusal, Resolution};
 use crate::Core;
 use crate::api::endpoint::needs_no_token;
 use crate::api::marks::is_in_scope;
@@ -21,24 +22,6 @@ use holdfast_backend::policy::path::lowercase_policy_name;
 use holdfast_node::namespace::Namespace;
 use holdfast_node::replication::secondary_error;
 use holdfast_node::state::UnsealedKeys;
-
-/// The place of a request.
-pub(super) struct Resolution {
-    /// For an unknown namespace, its deepest ancestor.
-    pub(super) namespace: Namespace,
-    /// The canonical path within the namespace.
-    pub(super) path: String,
-    pub(super) refusal: Option<NamespaceRefusal>,
-}
-
-/// The reason why a namespace does not serve a request, whatever the policies say.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum NamespaceRefusal {
-    Unknown,
-    Locked,
-    /// The row is closed in this namespace.
-    RootOnly,
-}
 
 /// Returns true if a request needs no resolution. This is all that most requests of the root pay.
 pub(super) fn is_for_root(core: &Core, request: &Request) -> bool {

@@ -8,7 +8,6 @@ use serde_json::Value;
 use crate::Core;
 use crate::request::audit::AuditReceipt;
 use crate::request::authorize::RouteMatch;
-use crate::request::pipeline::namespace::{NamespaceRefusal, Resolution};
 use crate::request::pipeline::target::Target;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::runtime::answer_memory::AnswerMemory;
@@ -18,6 +17,24 @@ use holdfast_base::telemetry::{RequestStep, RequestTimes};
 use holdfast_config::initialize::RequestName;
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::UnsealedKeys;
+
+/// The reason why a namespace does not serve a request, whatever the policies say.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NamespaceRefusal {
+    Unknown,
+    Locked,
+    /// The row is closed in this namespace.
+    RootOnly,
+}
+
+/// The place of a request.
+pub(super) struct Resolution {
+    /// For an unknown namespace, its deepest ancestor.
+    pub(super) namespace: Namespace,
+    /// The canonical path within the namespace.
+    pub(super) path: String,
+    pub(super) refusal: Option<NamespaceRefusal>,
+}
 
 /// State of a request that is kept from one attempt to the next.
 #[derive(Default)]
