@@ -262,7 +262,8 @@ pub(super) fn check_audit(config: &Config) -> Result<Vec<String>, ConfigError> {
         }
         if let Some(file) = options.file() {
             if files.iter().any(|(other, has_chain): &(PathBuf, bool)| other == file && (*has_chain || options.chain)) {
-                return Err(stanza.options.stanza_error(audit::options::SHARED_CHAIN));
+                // A reload refuses this. A node whose earlier release has accepted it must still start.
+                warnings.push(stanza.options.stanza_error(audit::options::SHARED_CHAIN).to_string());
             }
             files.push((file.to_path_buf(), options.chain));
         }

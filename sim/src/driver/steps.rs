@@ -6,7 +6,8 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::{super::api::json_strings, Driver, StepResult, api::PAUSE};
+use super::api::{PAUSE, json_strings};
+use super::{Driver, StepResult};
 use crate::base::outcome::Violation;
 use crate::base::sites::Site;
 use crate::check::sealed::SEAL;

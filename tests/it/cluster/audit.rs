@@ -111,7 +111,7 @@ fn reload(node: &Node, base: &str, stanzas: &str) -> Option<String> {
 
 #[test]
 fn a_reload_neither_breaks_nor_ends_auditing() {
-    let cluster = Cluster::start_ready_with(1, &ExtraConfig::default());
+    let mut cluster = Cluster::start_ready_with(1, &ExtraConfig::default());
     let (node, folder) = (&cluster.nodes[0], cluster.folder.path());
     let base = std::fs::read_to_string(node.config_path()).expect("a file");
     let [a, b] = ["a", "b"].map(|name| stanza(name, &folder.join(name)));
@@ -143,6 +143,14 @@ fn a_reload_neither_breaks_nor_ends_auditing() {
     assert_contains_all(&enable(&cluster, "api", "file", json!({ "file_path": "discard" })), &["204"]);
     assert_eq!(reload(node, &base, ""), None);
     assert_contains_all(&node.log(), &["the reload stops an audit device"]);
+
+    // What a reload refuses stops no start.
+    let two_chains = chained(&a) + &chained(&stanza("b", &folder.join("a")));
+    std::fs::write(node.config_path(), base + &two_chains).expect("a file");
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+    cluster.unseal(&cluster.nodes[0]);
+    poll_until("a write", 30, || cluster.put(0, "after", "audited").then_some(()));
 }
 
 /// The standard output of the server is a pipe, as in a container.
