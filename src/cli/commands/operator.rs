@@ -2,7 +2,6 @@
 
 use std::io::IsTerminal;
 
-use base64::Engine;
 use http::Method;
 use serde_json::{Value, json};
 
