@@ -142,6 +142,9 @@ fn returning_nodes_obey_a_successor_and_keep_their_data() {
     poll_until("the sealed node has saved its data", 60, || saved.exists().then_some(()));
     let kept = cluster.folder.path().join("kept.snap");
     std::fs::copy(&saved, &kept).expect("a file");
+    for node in &cluster.nodes[..2] {
+        poll_until("the node has stored that it obeys", 30, || node.data_dir().join("yielded").exists().then_some(()));
+    }
     cluster.nodes.iter_mut().for_each(Node::kill);
     for node in &cluster.nodes[..2] {
         std::fs::remove_file(node.data_dir().join("yielded")).expect("a file");
