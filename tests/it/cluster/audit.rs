@@ -144,7 +144,7 @@ fn a_reload_neither_breaks_nor_ends_auditing() {
     assert_eq!(reload(node, &base, ""), None);
     assert_contains_all(&node.log(), &["the reload stops an audit device"]);
 
-    // What a reload refuses stops no start.
+    // A node starts with the two chains that a reload refuses.
     let two_chains = chained(&a) + &chained(&stanza("b", &folder.join("a")));
     std::fs::write(node.config_path(), base + &two_chains).expect("a file");
     cluster.nodes[0].kill();

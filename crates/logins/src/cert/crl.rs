@@ -125,7 +125,7 @@ pub(super) async fn replace(call: &mut Call<'_>, name: &str, url: &str, new: Rec
     let is_newer =
         new.crl.begins > old.begins || new.crl.revoked.keys().any(|serial| !old.revoked.contains_key(serial));
     let is_signed = if is_newer { is_signed_by_role_ca(call.txn, &new).await? } else { Some(true) };
-    // Nothing proves who has sent such a list, so it can revoke certificates, but bring none back.
+    // The sender of this CRL is not verified, so the CRL may add revocations, but remove none.
     let der = match is_signed.is_none() && !has_tls(url) {
         true => {
             let (stored, lists, name) =

@@ -31,7 +31,7 @@ pub enum FoundingState {
     Founding,
 }
 
-/// What a node has found for its `-restore`.
+/// The result of a node's search for the backup of its `-restore`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Offer {
     #[default]

@@ -76,7 +76,7 @@ pub(crate) struct WorkLocks {
     pub(crate) fetching: TaskLock,
 }
 
-/// What the node releases when it stops.
+/// The resources that the node releases when it stops.
 #[derive(Default)]
 struct HeldResources {
     tasks: holdfast_base::sync::Mutex<Vec<tokio::task::AbortHandle>>,

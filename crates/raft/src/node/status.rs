@@ -1,4 +1,4 @@
-//! What this node knows about its leader, its log and the members, and notices of changes.
+//! The status of this node's leader, log and members, and notifications of their changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

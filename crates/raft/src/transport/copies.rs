@@ -102,7 +102,7 @@ impl Transport {
     }
 }
 
-/// Returns the id of the copy, and whether it is in the place of its original. Release 0.5.0 does not say that, and a restore is
+/// Returns the id of the copy, and whether it has replaced its original. Release 0.5.0 does not say that, and a restore is
 /// the way back to it.
 fn decode_copy(answer: &[u8]) -> Option<(String, bool)> {
     let ((_, _, id), rest): ((HelloReply, u32, String), _) = postcard::take_from_bytes(answer).ok()?;

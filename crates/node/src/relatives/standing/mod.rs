@@ -25,7 +25,7 @@ const LINGER: Duration = Duration::from_secs(10);
 /// Maximum number of relatives or addresses of each kind in memory.
 pub(super) const RELATIVES_MAX: usize = 64;
 
-/// What the relatives allow a node.
+/// Whether a node may serve, given the related clusters that it has met.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Standing {
     #[default]
@@ -40,7 +40,7 @@ pub(crate) enum Standing {
     Stopped,
 }
 
-/// What a relative means for a cluster that does not serve. The weakest kind comes first.
+/// The kind of a relative, which decides whether a cluster that does not serve yields. The weakest kind comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Kinship {
     /// It has the data of this cluster, but not its place.
@@ -51,7 +51,7 @@ pub(super) enum Kinship {
     Successor,
 }
 
-/// What a cluster knows about its own origin.
+/// The origin of a cluster: its founding, restores and recoveries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Profile {
     pub(super) founding: String,
