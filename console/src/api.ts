@@ -109,7 +109,8 @@ export function isDenied(error: unknown): error is ApiError {
 
 async function reportIfEnded(): Promise<void> {
   if (!token || !readsItself) return;
-  const response = await fetch("/v1/auth/token/lookup-self", { headers: { "X-Vault-Token": token } });
+  const headers = { "X-Vault-Request": "true", "X-Vault-Token": token };
+  const response = await fetch("/v1/auth/token/lookup-self", { headers });
   if (response.status !== 403 || !readsItself) return;
   readsItself = false;
   withStorage((storage) => storage.removeItem(STORED_TOKEN));

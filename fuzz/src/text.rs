@@ -95,7 +95,7 @@ pub fn fuzz_template(data: &[u8]) {
     // These functions take up to seconds by design, which a fuzzer would report as a hang.
     let slow = ["sprig_bcrypt", "sprig_htpasswd", "sprig_derivePassword", "sprig_gen*"];
     let syntax = Syntax { denied: slow.map(String::from).to_vec(), ..Syntax::consul_template("fuzz") };
-    let Ok(template) = Template::parse(&text, syntax) else { return };
+    let Ok(template) = Template::parse(text.as_bytes(), syntax) else { return };
     let known = |query: &Query| match query {
         Query::Read(path) if path.ends_with('b') => None,
         query => Some(Value::from(query.to_string())),

@@ -67,7 +67,7 @@ async fn supervise(shared: &AgentContext, exec: &Exec, mut variables: watch::Rec
     }
     let mut passed = PASSED.map(|(kind, name)| (signal(kind()), name));
     loop {
-        let mut child = Child::start(&words, &known, false).map_err(failed)?;
+        let mut child = Child::start(&words, |_| true, &known, false).map_err(failed)?;
         tracing::info!("started {:?}", exec.command[0]);
         loop {
             let changed = async {

@@ -21,6 +21,18 @@ pub struct FileAccess {
     pub group: Option<String>,
 }
 
+/// Returns the permissions of a file with a secret, if its settings name none.
+pub fn default_mode() -> u32 {
+    0o640 & !real::umask()
+}
+
+/// Returns whether an existing file has the owner and the permissions that `access` names.
+pub async fn has_access(runtime: &Runtime, path: &Path, access: &FileAccess) -> io::Result<bool> {
+    let (path, FileAccess { mode, user, group, .. }) = (path.to_path_buf(), access.clone());
+    let look = move || real::has_owner_and_mode(&path, user.as_deref(), group.as_deref(), mode);
+    runtime.offload.run(Pool::Disk, look).await
+}
+
 /// Creates or replaces a file atomically: readers see either the old or the new text, and the file never has more
 /// permissions than requested. If the path is a symbolic link, its target is replaced.
 ///

@@ -2,13 +2,11 @@
 
 use http::Method;
 
-use super::commands::snapshot_load;
 use super::env::{Brand, Env};
 use super::output::Format;
 use super::{Failure, progress, token_helper};
 use crate::client::api::optional_secret;
 use crate::client::{ApiError, ApiRequest, ApiResponse, ApiSecret, Client, ClientConfig, ClientError};
-use holdfast_backend::policy::root_paths;
 use holdfast_base::runtime::Runtime;
 use holdfast_outbound::Proxies;
 use holdfast_outbound::TlsSetupError;
@@ -258,12 +256,15 @@ impl Context {
 
     /// Prints the request for `-output-curl-string` or `-output-policy`, and ends the command.
     pub fn check_dry_run(&self, client: &Client, request: &ApiRequest) -> Result<(), Failure> {
-        let text = if self.global.output_curl_string {
-            format_curl_command(client, request, &self.brand)
-        } else if self.global.output_policy {
-            format_required_policy(request)
-        } else {
-            return Ok(());
+        self.check_dry_run_of_all(client, std::slice::from_ref(request))
+    }
+
+    /// Like [`Context::check_dry_run`], for a command with several requests. The policy allows all of them.
+    pub fn check_dry_run_of_all(&self, client: &Client, requests: &[ApiRequest]) -> Result<(), Failure> {
+        let text = match requests.first() {
+            Some(first) if self.global.output_curl_string => format_curl_command(client, first, &self.brand),
+            _ if self.global.output_policy => super::required_policy::format(requests),
+            _ => return Ok(()),
         };
         Err(Failure { instead: Some(text), ..Failure::default() })
     }
@@ -322,28 +323,6 @@ fn format_curl_command(client: &Client, request: &ApiRequest, brand: &Brand) -> 
     }
     text.push_str(&format!("\"{}\"", client.url(request)));
     text
-}
-
-fn format_required_policy(request: &ApiRequest) -> String {
-    let asks_for = |operation: &str| request.query.iter().any(|(key, value)| key == operation && value == "true");
-    let capabilities: &[&str] = match request.method.as_str() {
-        "GET" if asks_for("list") => &["list"],
-        "GET" if asks_for("scan") => &["scan"],
-        "GET" | "HEAD" => &["read"],
-        "DELETE" => &["delete"],
-        "PATCH" => &["patch"],
-        "LIST" => &["list"],
-        "RECOVER" => &["recover"],
-        _ => &["create", "update"],
-    };
-    // On these paths only some operations need sudo.
-    let is_protected = match request.path.strip_prefix(snapshot_load::PATH) {
-        Some(rest) => request.method != Method::GET || rest.ends_with("/export"),
-        None => request.method == "RECOVER" && request.path.starts_with("sys/mounts/"),
-    };
-    let sudo = (is_protected || root_paths::sudo_required(&request.path)).then_some("sudo");
-    let capabilities: Vec<String> = capabilities.iter().copied().chain(sudo).map(|name| format!("{name:?}")).collect();
-    format!("path {:?} {{\n  capabilities = [{}]\n}}", request.path, capabilities.join(", "))
 }
 
 const WAITING: &str = "Waiting for the server";

@@ -10,8 +10,18 @@ use serde_json::{Map, Value};
 use super::Failure;
 use holdfast_base::runtime::Runtime;
 
-/// Parses the arguments. A key that is given several times becomes a list.
+/// The fields of `sys/` and `auth/` whose files are text, which an editor may have saved with a byte order mark.
+const TEXT_FIELDS: [&str; 10] =
+    ["accessor", "certificate", "jwt", "key", "lease_id", "policy", "role_id", "rules", "secret_id", "token"];
+
+/// Parses the arguments. A key that is given several times becomes a list. Values keep their bytes.
 pub async fn parse(runtime: &Runtime, args: &[String]) -> Result<Map<String, Value>, Failure> {
+    parse_for_path(runtime, args, "").await
+}
+
+/// Like [`parse`], but decodes the files of policies, keys and tokens if `path` is not that of a secrets engine.
+pub async fn parse_for_path(runtime: &Runtime, args: &[String], path: &str) -> Result<Map<String, Value>, Failure> {
+    let is_engine = !path.starts_with("sys/") && !path.starts_with("auth/") || path == "sys/wrapping/wrap";
     let mut data = Map::new();
     let mut stdin = Stdin::default();
     for arg in args {
@@ -27,8 +37,12 @@ pub async fn parse(runtime: &Runtime, args: &[String]) -> Result<Map<String, Val
         let (key, value) = arg.split_once('=').ok_or_else(|| bad("format must be key=value".to_string()))?;
         // The value may be a password that begins with @, so the error does not repeat it.
         let bad = |reason: String| Failure::local(format!("invalid key/value pair for {key:?}: {reason}"));
+        let read_value = |bytes: &[u8]| match is_engine || !TEXT_FIELDS.contains(&key) {
+            true => holdfast_base::text::secret_value(bytes).map(String::from),
+            false => decode_text(bytes),
+        };
         let value = match value {
-            "-" => decode_text(&stdin.take().map_err(bad)?).map_err(bad)?,
+            "-" => read_value(&stdin.take().map_err(bad)?).map_err(bad)?,
             _ if value.starts_with('@') => {
                 let bytes = read_bytes(runtime, &value[1..]).await.map_err(|error| {
                     let reason = io_error_reason(&error);
@@ -36,7 +50,7 @@ pub async fn parse(runtime: &Runtime, args: &[String]) -> Result<Map<String, Val
                         "the file named by the value cannot be read: {reason}. To begin a value with @ write \\@"
                     ))
                 })?;
-                decode_text(&bytes).map_err(bad)?
+                read_value(&bytes).map_err(bad)?
             }
             _ => value.strip_prefix('\\').filter(|rest| rest.starts_with('@')).unwrap_or(value).to_string(),
         };
@@ -47,8 +61,10 @@ pub async fn parse(runtime: &Runtime, args: &[String]) -> Result<Map<String, Val
 
 /// Like [`parse`], but the error begins with the words that most commands use.
 pub async fn parse_kv(runtime: &Runtime, args: &[String]) -> Result<Map<String, Value>, Failure> {
-    parse(runtime, args).await.map_err(|failure| failure.context("Failed to parse K=V data"))
+    parse(runtime, args).await.map_err(|failure| failure.context(PARSE_FAILED))
 }
+
+pub const PARSE_FAILED: &str = "Failed to parse K=V data";
 
 /// Reads a file, or standard input for one of its names.
 pub async fn read_file_or_stdin(runtime: &Runtime, path: &str) -> Result<Vec<u8>, String> {
@@ -139,13 +155,19 @@ mod tests {
     }
 
     #[test]
-    fn files_may_have_any_text_encoding() {
+    fn a_json_file_may_be_utf16_but_a_value_keeps_its_bytes() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let path = file.path().to_str().unwrap();
         let marked: Vec<u8> = "\u{feff}{\"a\":\"é\"}".encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::io::Write::write_all(&mut &file, &marked).unwrap();
         assert_eq!(parsed(&[&format!("@{path}")]), r#"{"a":"é"}"#);
-        assert_eq!(parsed(&[&format!("k=@{path}")]), r#"{"k":"{\"a\":\"é\"}"}"#);
+        assert!(parsed(&[&format!("k=@{path}")]).contains("not UTF-8 at byte 0: encode it with base64"));
+        for value in ["a\0b\0", "\u{feff}a\r\n"] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::io::Write::write_all(&mut &file, value.as_bytes()).unwrap();
+            let path = file.path().display();
+            assert_eq!(parsed(&[&format!("token=@{path}")]), serde_json::json!({ "token": value }).to_string());
+        }
     }
 
     #[test]

@@ -18,6 +18,7 @@ pub mod output;
 pub mod policy_format;
 pub mod progress;
 pub mod prompt;
+mod required_policy;
 pub mod suggest;
 pub mod table;
 pub mod token_helper;

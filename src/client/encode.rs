@@ -1,7 +1,7 @@
 //! Percent-encodes paths and queries like Go's `net/url`, so that messages and logged URLs look like those of other
 //! clients.
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 // The characters that are encoded in each part of a URL.
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
@@ -32,12 +32,7 @@ pub fn query(parameters: &[(String, String)]) -> String {
 
 /// Decodes a query or form; invalid escapes stay as they are.
 pub fn pairs(query: &str) -> Vec<(String, String)> {
-    let pairs = query.split('&').filter(|pair| !pair.is_empty()).map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    pairs.map(|(key, value)| (unescape(key), unescape(value))).collect()
-}
-
-fn unescape(text: &str) -> String {
-    percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
+    form_urlencoded::parse(query.as_bytes()).into_owned().collect()
 }
 
 #[cfg(test)]

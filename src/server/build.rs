@@ -299,6 +299,7 @@ pub(super) fn listener_options(listener: &Listener, console: bool) -> ListenerOp
         metrics_path: listener.metrics_path.clone(),
         hidden: listener.hidden.clone(),
         closed: closed_paths(listener),
+        requires_header: listener.require_request_header,
         ..ListenerOptions::new(address)
     }
 }

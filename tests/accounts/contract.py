@@ -7,7 +7,6 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from cluster import RequestError
 from harness import FIRST_PASSWORD, Harness, Lease, Mount, attempt
 from service import Service, Session, wait_for
 
@@ -17,6 +16,7 @@ PASSWORD_CHARACTERS = "'\"`\\;$%{}@:/?#&=,*()<+ é"
 
 def list_checks(service: Service) -> list[Callable[[Harness], None]]:
     checks = [check_revocation, check_expiry, check_deletion_orders, check_special_characters]
+    checks += [check_corrections] if service.broken_revocations else []
     checks += [check_possessions] if service.possessions else []
     checks += [check_root_rotation] if service.rotate_root_path else []
     return checks + ([check_static_role, check_rotation_after_a_failure] if service.static_credentials_path else [])
@@ -54,6 +54,17 @@ def check_expiry(harness: Harness) -> None:
     harness.expect_ended(lease.account, session)
 
 
+def check_corrections(harness: Harness) -> None:
+    """The correction of a role applies to the leases that it has given."""
+    for broken in harness.service.broken_revocations:
+        mount = harness.mount()
+        mount.call("POST", mount.role.path, broken)
+        lease = mount.lease()
+        mount.call("POST", mount.role.path, {field: mount.role.body.get(field, "") for field in broken})
+        mount.revoke(lease)
+        assert not harness.accepts(lease.account) and not mount.usernames() and mount.count_leases() == 0, broken
+
+
 def check_possessions(harness: Harness) -> None:
     for kind in harness.service.possessions:
         mount = harness.mount()
@@ -73,19 +84,14 @@ def check_possessions(harness: Harness) -> None:
 
 
 def check_deletion_orders(harness: Harness) -> None:
-    """The deletion of a mount removes its accounts. It may be refused until the connection exists again."""
+    """The deletion of a mount removes its accounts, whatever was deleted before."""
     for order in itertools.chain.from_iterable(itertools.permutations(["role", "connection"], count) for count in range(3)):
         mount = harness.mount()
         account = mount.lease().account
         for part in order:
             for write in [mount.role] if part == "role" else mount.connection:
                 attempt(partial(mount.call, "DELETE", write.path))
-        try:
-            harness.cluster.call("DELETE", f"sys/mounts/{mount.path}")
-        except RequestError as error:
-            assert error.status == 400 and "connection" in order, error
-            mount.write(*mount.connection)
-            harness.cluster.call("DELETE", f"sys/mounts/{mount.path}")
+        harness.cluster.call("DELETE", f"sys/mounts/{mount.path}")
         wait_for(f"the account's end after the deletion of {order}", lambda mount=mount: not mount.usernames())
         assert not harness.accepts(account), order
 

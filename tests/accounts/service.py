@@ -68,6 +68,8 @@ class Service(ABC):
     special_characters: ClassVar[str] = "'\"`\\;$%é {}"
     # Kinds of objects that an account can own, for `create_possession`.
     possessions: ClassVar[Sequence[str]] = ()
+    # Fields of the dynamic role with which a revocation fails, or removes nothing.
+    broken_revocations: ClassVar[Sequence[dict[str, str]]] = ()
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder

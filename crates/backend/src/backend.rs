@@ -90,6 +90,9 @@ pub struct Description<'a> {
     pub waits_for_secondaries: bool,
     /// The paths that reach the object of another path, so that a `deny` there holds for them too.
     pub path_aliases: &'static [PathAlias],
+    /// Whether the end of a lease destroys something that its holder cannot fetch again at once, such as a certificate. The
+    /// leases then outlast a move of the mount, and prevent one into another namespace.
+    pub keeps_leases_at_move: bool,
     /// Whether logins name a role, so that a quota can apply to one. A rate limit asks [`Logins::role_of_login`], and a
     /// limit of leases reads `role` in [`Login::remembered`](crate::Login::remembered).
     pub has_roles: bool,
@@ -133,6 +136,7 @@ impl Description<'_> {
         rotates_by_schedule: false,
         waits_for_secondaries: false,
         path_aliases: &[],
+        keeps_leases_at_move: false,
         has_roles: false,
         locks_out_users: false,
         allows_login_for_other_hosts: false,
@@ -156,8 +160,6 @@ pub enum MountRecovery {
     Allowed,
     /// The caller needs `force`.
     Forced(&'static str),
-    /// Like `Forced`, but a caller that does not send `overwrite` either only gets a warning.
-    Warned(&'static str),
 }
 
 /// Work that is due without a request.

@@ -74,6 +74,13 @@ pub enum Effect {
         /// Error for the client.
         error: Error,
     },
+    /// The empty answer to the deletion of a user. The core ends the user's tokens, and removes its alias, so that a new user
+    /// of that name inherits nothing.
+    DeleteUser {
+        alias: String,
+        /// Path of the user's logins, relative to the mount.
+        login_path: String,
+    },
     /// An answer whose secret is valid until its lease ends.
     Lease(Response, NewLease),
     /// A question to another service. The writes of this transaction are discarded.

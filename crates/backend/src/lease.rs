@@ -34,6 +34,17 @@ pub trait Leases: Sync {
         ready(Ok(RenewalLimits::default()))
     }
 
+    /// Returns the secret for a renewal or a revocation, with the present settings of the role `name`: a corrected statement
+    /// must also apply to existing leases.
+    fn with_present_role(
+        &self,
+        secret: Self::Secret,
+        _name: &str,
+        _txn: &mut dyn MountTxn,
+    ) -> impl Future<Output = Result<Self::Secret>> + Send {
+        ready(Ok(secret))
+    }
+
     /// Stores the id of a new lease for [`Leases::presented`], in the commit that creates the lease.
     fn link(
         &self,
@@ -76,8 +87,8 @@ pub trait Leases: Sync {
         ready(Ok(()))
     }
 
-    /// Returns the storage key of the setting without which this secret cannot be revoked. The mount cannot be disabled
-    /// while that setting is missing. An engine returns a key for all of its secrets, or for none.
+    /// Returns the storage key of the setting without which this secret cannot be revoked. Its deletion must
+    /// call [`crate::deleted_settings::keep`]. An engine returns a key for all of its secrets, or for none.
     fn revocation_setting(&self, _secret: &Self::Secret) -> Option<String> {
         None
     }
@@ -93,6 +104,13 @@ pub trait Leases: Sync {
 /// The result of [`Leases::presented`].
 pub type Presented = Option<(String, Error)>;
 
+#[derive(Clone, Copy)]
+pub struct StoredSecret<'a> {
+    pub secret: &'a Value,
+    /// See [`Leases::limits`].
+    pub name: &'a str,
+}
+
 /// [`Leases`] for the core, which has secrets as JSON.
 pub trait ErasedLeases: Sync {
     fn limits<'a>(&'a self, name: &'a str, txn: &'a mut dyn MountTxn) -> BoxResult<'a, RenewalLimits>;
@@ -103,8 +121,8 @@ pub trait ErasedLeases: Sync {
         request: &'a Request,
         txn: &'a mut dyn MountTxn,
     ) -> BoxResult<'a, Presented>;
-    fn renew<'a>(&'a self, secret: &'a Value, until: UnixTime, outside: ExternalContext<'a>) -> BoxResult<'a>;
-    fn revoke<'a>(&'a self, secret: &'a Value, issued: UnixTime, outside: ExternalContext<'a>) -> BoxResult<'a>;
+    fn renew<'a>(&'a self, lease: StoredSecret<'a>, until: UnixTime, outside: ExternalContext<'a>) -> BoxResult<'a>;
+    fn revoke<'a>(&'a self, lease: StoredSecret<'a>, issued: UnixTime, outside: ExternalContext<'a>) -> BoxResult<'a>;
     fn revocation_setting(&self, secret: &Value) -> Option<String>;
     fn ended<'a>(&'a self, secret: &'a Value, call: Call<'a>) -> BoxResult<'a>;
 }
@@ -127,12 +145,18 @@ impl<T: Leases> ErasedLeases for T {
         Box::pin(Leases::presented(self, path, request, txn))
     }
 
-    fn renew<'a>(&'a self, secret: &'a Value, until: UnixTime, outside: ExternalContext<'a>) -> BoxResult<'a> {
-        Box::pin(async move { Leases::renew(self, decode(secret)?, until, outside).await })
+    fn renew<'a>(&'a self, lease: StoredSecret<'a>, until: UnixTime, outside: ExternalContext<'a>) -> BoxResult<'a> {
+        Box::pin(async move {
+            let secret = self.with_present_role(decode(lease.secret)?, lease.name, outside.data).await?;
+            Leases::renew(self, secret, until, outside).await
+        })
     }
 
-    fn revoke<'a>(&'a self, secret: &'a Value, issued: UnixTime, outside: ExternalContext<'a>) -> BoxResult<'a> {
-        Box::pin(async move { Leases::revoke(self, decode(secret)?, issued, outside).await })
+    fn revoke<'a>(&'a self, lease: StoredSecret<'a>, issued: UnixTime, outside: ExternalContext<'a>) -> BoxResult<'a> {
+        Box::pin(async move {
+            let secret = self.with_present_role(decode(lease.secret)?, lease.name, outside.data).await?;
+            Leases::revoke(self, secret, issued, outside).await
+        })
     }
 
     fn revocation_setting(&self, secret: &Value) -> Option<String> {

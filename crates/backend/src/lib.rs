@@ -27,6 +27,7 @@
 mod backend;
 mod call;
 pub mod catalog;
+pub mod deleted_settings;
 pub mod der;
 pub mod endpoint;
 pub mod fields;

@@ -69,6 +69,7 @@ impl<B: Backend> TestMount<B> {
     pub fn run(&mut self, operation: Operation, path: &str, data: Value) -> Result<Response> {
         match self.run_for_effect(operation, path, data)? {
             Effect::Answer(response) => Ok(response),
+            Effect::DeleteUser { .. } => Ok(Response::empty()),
             other => panic!("not an answer: {other:?}"),
         }
     }
@@ -127,7 +128,7 @@ impl<B: Backend> TestMount<B> {
     /// Does the same as [`TestMount::revoke`] for a lease that began at `issued`.
     pub async fn revoke_issued_at(&mut self, secret: &Value, issued: UnixTime, runtime: &Runtime) -> Result<()> {
         let (backend, outside) = self.external_context(runtime);
-        backend.leases().revoke(secret, issued, outside).await
+        backend.leases().revoke(crate::lease::StoredSecret { secret, name: "" }, issued, outside).await
     }
 
     fn apply(&mut self, writes: &[RecordWrite]) {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde_json::Value;
 
 use crate::BoxResult;
 
@@ -67,9 +68,15 @@ pub trait MountTxn: Send {
     }
 
     /// Confirms with a quorum that this node leads, and that the records read so far are unchanged. Only the work of an
-    /// intent may call it. A [convergent](crate::Accounts::is_convergent) one should do so just before it sends a change.
+    /// intent or a revocation may call it. A [convergent](crate::Accounts::is_convergent) one should do so just before it sends a change.
     fn confirm_reads(&mut self) -> BoxResult<'_> {
         Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Returns whether the mount has an intent, or a lease whose secret `matches`. They do not join the read set.
+    fn has_intent_or_lease<'a>(&'a mut self, matches: &'a (dyn Fn(&Value) -> bool + Sync)) -> BoxResult<'a, bool> {
+        let _ = matches;
+        Box::pin(std::future::ready(Ok(false)))
     }
 
     /// Makes the commit fail until the cluster has this version, because older nodes would misread what it writes.

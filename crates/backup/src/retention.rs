@@ -68,10 +68,10 @@ pub(super) struct StoreReport {
 }
 
 #[derive(Clone)]
-struct StoredSnapshot {
+pub(crate) struct StoredSnapshot {
     taken_at: UnixTime,
     name: String,
-    size: u64,
+    pub size: u64,
 }
 
 struct SnapshotInventory {
@@ -465,7 +465,7 @@ impl Schedule {
 
     /// Returns the snapshots of this schedule among the files, the newest first. Only names that the schedule itself
     /// creates count.
-    fn stored_snapshots(&self, files: impl Iterator<Item = (String, u64)>) -> Vec<StoredSnapshot> {
+    pub(crate) fn stored_snapshots(&self, files: impl Iterator<Item = (String, u64)>) -> Vec<StoredSnapshot> {
         let moment = |name: &str| {
             let middle = name.strip_prefix(&self.file_prefix)?.strip_prefix('-')?.strip_suffix(ENDING)?;
             middle.parse().ok().map(UnixTime).filter(|time| self.file_name(*time) == name)

@@ -3,7 +3,7 @@
 //! continues the schedule.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -362,6 +362,14 @@ async fn remove_unfinished_files(directory: &BackupPath, writer: &str) {
 /// # Errors
 /// 400 with the reason.
 pub(crate) async fn check_new_directory(core: &Core, schedule: &Schedule) -> Result<()> {
+    // Behind a missing folder, nothing tells where `..` leads.
+    if Path::new(&schedule.path_prefix)
+        .components()
+        .skip_while(|part| *part == Component::ParentDir)
+        .any(|part| part == Component::ParentDir)
+    {
+        return Err(Error::field("path_prefix", "must not have .. after a folder"));
+    }
     let data_dir = core.raft.data_dir();
     if BackupPath::new(core, &schedule.path_prefix).is_inside(data_dir).await {
         let text = format!("must be outside the data directory {}, which a repair moves aside", data_dir.display());
@@ -369,6 +377,15 @@ pub(crate) async fn check_new_directory(core: &Core, schedule: &Schedule) -> Res
     }
     let reason = temporary_directory_reason(core, schedule).await;
     reason.map_or(Ok(()), |reason| Err(Error::field("path_prefix", &format!("{reason}; choose a lasting directory"))))
+}
+
+/// Returns the bytes that the snapshots of a local schedule take on this node, with room for one more. `None` if there are none.
+pub(crate) async fn space_in_use(core: &Core, schedule: &Schedule) -> Option<u64> {
+    let directory = (schedule.storage_kind() == LOCAL).then(|| BackupPath::new(core, &schedule.path_prefix))?;
+    let found =
+        schedule.stored_snapshots(directory.list().await.ok()?.into_iter().map(|entry| (entry.name, entry.len)));
+    let sizes = found.iter().map(|snapshot| snapshot.size);
+    Some(sizes.clone().max()? + sizes.sum::<u64>())
 }
 
 /// Checks that this node can create files in the directory of a local schedule. Creates the directory if it is missing.

@@ -1,83 +1,50 @@
-//! Decodes text in the forms in which programs save and pipe it: with a byte order mark, in UTF-16, with the line
-//! ends of any system. Configuration, policies, request bodies, files and standard input are all read here, so that
-//! they accept the same forms.
+//! Reads text that people and programs save: configurations, policies, request bodies, keys and tokens. The value of a
+//! secret never passes through [`decode`], because its bytes must stay as they are.
 
 pub mod json;
+pub mod pem;
 pub mod yaml;
 
 use std::borrow::Cow;
 
-/// The reason why bytes cannot be read as text. The message contains the encoding and a remedy.
+/// The place at which bytes are no text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {found}; save it as UTF-8")]
+#[error("line {line}: {}", DecodeError::REASON)]
 pub struct DecodeError {
     /// Number of the line, from 1.
     pub line: usize,
-    /// The encoding or the damage that was found.
-    pub found: String,
 }
 
-/// Returns the text of UTF-8 or UTF-16 bytes, without a byte order mark.
+impl DecodeError {
+    pub const REASON: &str = "the text is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8";
+}
+
+/// Returns the text of UTF-8, or of UTF-16 with a byte order mark, without the mark.
 ///
 /// # Errors
-/// If the text has another encoding. The error names it, if the bytes reveal it.
+/// If the text has another encoding.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
-    let first = |found: &str| Err(DecodeError { line: 1, found: found.to_string() });
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => first("it is UTF-32"),
-        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => decode_utf8(rest),
-        // Without a byte order mark, zeros in the first characters reveal UTF-16.
-        [a, 0, b, 0, ..] if is_ascii_text(*a) && is_ascii_text(*b) => decode_utf16(bytes, u16::from_le_bytes),
-        [0, a, 0, b, ..] if is_ascii_text(*a) && is_ascii_text(*b) => decode_utf16(bytes, u16::from_be_bytes),
-        _ => decode_utf8(bytes),
+    let (text, _, is_damaged) = encoding_rs::UTF_8.decode(bytes);
+    // UTF-32, and UTF-16 without a mark, decode to a text with zeros.
+    match text.find(if is_damaged { char::REPLACEMENT_CHARACTER } else { '\0' }) {
+        Some(at) => Err(DecodeError { line: line_number_after(&text[..at]) }),
+        None => Ok(text),
     }
 }
 
-/// Does the same as [`decode`], but replaces what it cannot decode. It is for files of which only some lines count, such
-/// as logs and PEM.
-pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
-    decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes))
+/// Returns the value of a secret with all its bytes, including a byte order mark.
+///
+/// # Errors
+/// If the bytes are not UTF-8, which JSON needs.
+pub fn secret_value(bytes: &[u8]) -> Result<&str, String> {
+    std::str::from_utf8(bytes).map_err(|error| {
+        format!("the value is not UTF-8 at byte {}: encode it with base64, or save it as UTF-8", error.valid_up_to())
+    })
 }
 
 /// Returns the entries of a list with commas, without the white space around them and without empty ones.
 pub fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|entry| !entry.is_empty())
-}
-
-fn is_ascii_text(byte: u8) -> bool {
-    matches!(byte, b' '..=b'~' | b'\t' | b'\r' | b'\n')
-}
-
-fn decode_utf8(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
-    std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
-        let (before, rest) = bytes.split_at(error.valid_up_to());
-        let byte = rest.first().copied().unwrap_or_default();
-        let found =
-            format!("the byte {byte:#04x} is not UTF-8: the text is in an older encoding, such as Windows-1252 or GBK");
-        DecodeError { line: line_number_after(&String::from_utf8_lossy(before)), found }
-    })
-}
-
-fn decode_utf16(bytes: &[u8], unit: impl Fn([u8; 2]) -> u16) -> Result<Cow<'static, str>, DecodeError> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let mut text = String::with_capacity(pairs.len());
-    for c in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        match c {
-            Ok(c) => text.push(c),
-            Err(_) => {
-                return Err(DecodeError { line: line_number_after(&text), found: "it is invalid UTF-16".to_string() });
-            }
-        }
-    }
-    if !rest.is_empty() {
-        return Err(DecodeError {
-            line: line_number_after(&text),
-            found: "it is UTF-16 with half a character at its end".to_string(),
-        });
-    }
-    Ok(Cow::Owned(text))
 }
 
 fn line_number_after(before: &str) -> usize {
@@ -109,8 +76,6 @@ mod tests {
             marked.as_bytes().to_vec(),
             encode_utf16(&marked, u16::to_le_bytes),
             encode_utf16(&marked, u16::to_be_bytes),
-            encode_utf16(text, u16::to_le_bytes),
-            encode_utf16(text, u16::to_be_bytes),
         ] {
             assert_eq!(decode(&bytes).as_deref(), Ok(text), "{bytes:x?}");
         }
@@ -119,18 +84,15 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_other_encodings() {
-        for (bytes, part) in [
-            (
-                &b"a\r\nb = \"caf\xe9\""[..],
-                "line 2: the byte 0xe9 is not UTF-8: the text is in an older encoding, such as Windows-1252",
-            ),
-            (b"\xff\xfe\0\0a\0\0\0", "line 1: it is UTF-32"),
-            (b"\xff\xfea\0\n\0\0\xd8a\0", "line 2: it is invalid UTF-16"),
-            (b"\xff\xfea\0b", "half a character"),
+    fn other_encodings_are_refused_with_their_line() {
+        for (bytes, line) in [
+            (&b"a\r\nb = \"caf\xe9\""[..], 2),
+            (b"\xff\xfe\0\0a\0\0\0", 1),
+            (b"\xff\xfea\0\n\0\0\xd8a\0", 2),
+            (b"\xff\xfea\0b", 1),
+            (b"a\0b\0", 1),
         ] {
-            let error = decode(bytes).unwrap_err().to_string();
-            assert!(error.contains(part) && error.ends_with("save it as UTF-8"), "{error}");
+            assert_eq!(decode(bytes), Err(DecodeError { line }), "{bytes:x?}");
         }
     }
 

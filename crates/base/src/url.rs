@@ -56,6 +56,12 @@ pub fn split_port(text: &str) -> (&str, Option<&str>) {
     }
 }
 
+/// Returns whether a host is this machine: by its name, its address, or the path of a Unix socket.
+pub fn is_local_host(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    host.starts_with('/') || host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|it| it.is_loopback())
+}
+
 /// Returns the URL for a setting that may be a URL or only a host.
 pub fn with_default_scheme(scheme: &str, text: &str) -> String {
     if UrlParts::split(text).is_some() { text.to_string() } else { format!("{scheme}://{text}") }

@@ -43,10 +43,8 @@ pub(crate) const LISTENER: Table = &[
         ],
         "the server's own limits for JSON apply",
     ),
-    (&["require_request_header"], "requests without X-Vault-Request are served too"),
     (&["tls_acme_ca_directory", "tls_acme_domains"], "the listener uses only the certificate in tls_cert_file"),
     (&["tls_key_exchange_preferences"], "the listener accepts its own key exchanges"),
-    (&["x_forwarded_for_client_cert_header"], "logins with a certificate fail behind a proxy that ends TLS"),
 ];
 
 pub(crate) const RAFT: Table = &[

@@ -276,7 +276,7 @@ async fn load_sources(
             let text = holdfast_base::text::decode(&bytes).map_err(|error| ConfigError::At {
                 file: name.clone(),
                 line: error.line,
-                message: format!("{}; save it as UTF-8", error.found),
+                message: holdfast_base::text::DecodeError::REASON.into(),
             })?;
             let read = parse_source(name, &text)?;
             // A file that is named twice counts once, in its last place: operators name a directory and a file in it,

@@ -34,6 +34,8 @@ pub struct Listener {
     pub metrics_path: Option<String>,
     /// Fields that are empty in answers to clients without a token.
     pub hidden: Vec<&'static str>,
+    /// True to refuse requests without `X-Vault-Request: true`, except health checks and metrics.
+    pub require_request_header: bool,
     /// True if `sys/metrics` needs no token.
     pub unauthenticated_metrics_access: bool,
     /// True if `sys/in-flight-req` needs no token.
@@ -128,7 +130,7 @@ pub enum TlsVersion {
 }
 
 /// The settings `x_forwarded_for_*`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForwardedFor {
     /// Proxies whose header is trusted; empty to ignore the header.
     pub authorized: Vec<Cidr>,
@@ -138,6 +140,19 @@ pub struct ForwardedFor {
     pub reject_not_present: bool,
     /// True to refuse requests with the header from any other address.
     pub reject_not_authorized: bool,
+    /// The header in which an authorized proxy passes the client's certificate.
+    pub certificate_header: Option<String>,
+    /// The steps from that header's value to DER.
+    pub certificate_decoders: Vec<CertificateDecoder>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CertificateDecoder {
+    Url,
+    Base64,
+    Pem,
+    /// Base64 between colons.
+    Rfc9440,
 }
 
 /// The settings `proxy_protocol_*`.
@@ -173,18 +188,14 @@ impl Listener {
             serves: ServedPaths::All,
             metrics_path: None,
             hidden: Vec::new(),
+            require_request_header: false,
             unauthenticated_metrics_access: false,
             unauthenticated_in_flight_requests_access: false,
             disable_unauthed_rekey_endpoints: false,
             disable_replication_status_endpoints: false,
             disable_unauthed_generate_root_endpoints: false,
             disable_unauthed_operation_token_endpoints: false,
-            forwarded_for: ForwardedFor {
-                authorized: Vec::new(),
-                hop_skips: 0,
-                reject_not_present: false,
-                reject_not_authorized: false,
-            },
+            forwarded_for: ForwardedFor::default(),
             proxy_protocol: None,
             response_headers: Vec::new(),
         }
@@ -227,6 +238,7 @@ pub(crate) fn read(
     listener.http_idle_timeout = timeout("http_idle_timeout")?.or(read_timeout).unwrap_or(listener.http_idle_timeout);
     timeout("http_write_timeout")?;
     let flag = |key| Ok::<_, ConfigError>(section.flag(key)?.unwrap_or(false));
+    listener.require_request_header = flag("require_request_header")?;
     listener.disable_replication_status_endpoints = flag("disable_replication_status_endpoints")?;
     listener.disable_unauthed_rekey_endpoints = flag("disable_unauthed_rekey_endpoints")?;
     listener.disable_unauthed_generate_root_endpoints = flag("disable_unauthed_generate_root_endpoints")?;
@@ -406,6 +418,8 @@ fn read_access_settings(
 
 fn read_forwarded_for(section: &Section<'_>) -> Result<ForwardedFor, ConfigError> {
     Ok(ForwardedFor {
+        certificate_header: section.text("x_forwarded_for_client_cert_header")?,
+        certificate_decoders: read_certificate_decoders(section)?,
         authorized: section.networks("x_forwarded_for_authorized_addrs")?,
         hop_skips: usize::try_from(section.number("x_forwarded_for_hop_skips", 0, 1000)?.unwrap_or(0)).unwrap_or(0),
         // The documentation of Vault and OpenBao says that the default is true. In both servers it is false, and health
@@ -413,6 +427,28 @@ fn read_forwarded_for(section: &Section<'_>) -> Result<ForwardedFor, ConfigError
         reject_not_present: section.flag("x_forwarded_for_reject_not_present")?.unwrap_or(false),
         reject_not_authorized: section.flag("x_forwarded_for_reject_not_authorized")?.unwrap_or(false),
     })
+}
+
+/// Vault's steps end with DER, and OpenBao's, under another key, with base64.
+fn read_certificate_decoders(section: &Section<'_>) -> Result<Vec<CertificateDecoder>, ConfigError> {
+    let mut decoders = Vec::new();
+    for key in ["x_forwarded_for_client_cert_header_decoders", "x_forwarded_for_client_cert_decoders"] {
+        let read = |name: &String| match name.to_ascii_uppercase().as_str() {
+            "URL" => Ok(CertificateDecoder::Url),
+            "BASE64" => Ok(CertificateDecoder::Base64),
+            "DER" | "PEM" => Ok(CertificateDecoder::Pem),
+            "RFC9440" => Ok(CertificateDecoder::Rfc9440),
+            _ => Err(section.key_error(key, &format!("expected URL, BASE64, DER, PEM or RFC9440, got {name:?}"))),
+        };
+        let given = section.list(key)?.iter().map(read).collect::<Result<_, _>>()?;
+        if decoders.is_empty() {
+            decoders = given;
+        }
+    }
+    if decoders.last().is_none_or(|last| *last == CertificateDecoder::Url) {
+        decoders.push(CertificateDecoder::Base64);
+    }
+    Ok(decoders)
 }
 
 fn read_proxy_protocol(section: &Section<'_>) -> Result<Option<ProxyProtocol>, ConfigError> {
@@ -497,16 +533,12 @@ const LATER: &[&str] = &[
     "tls_acme_test_ca_directory",
     "tls_auto_reload_interval",
     "tls_key_exchange_preferences",
-    "x_forwarded_for_client_cert_decoders",
-    "x_forwarded_for_client_cert_header",
-    "x_forwarded_for_client_cert_header_decoders",
     "x_forwarded_for_client_cert_keep_not_forwarded",
     "x_forwarded_for_client_cert_keep_unauthorized",
 ];
 
 /// Known keys without an effect that are true or false.
-const LATER_FLAGS: &[&str] =
-    &["cors_allow_credentials", "cors_enabled", "disable_request_limiter", "require_request_header"];
+const LATER_FLAGS: &[&str] = &["cors_allow_credentials", "cors_enabled", "disable_request_limiter"];
 
 const DEFAULT_PORT: u16 = 8200;
 const DEFAULT_REQUEST_SIZE: u64 = 32 * 1024 * 1024;

@@ -38,8 +38,6 @@ pub(crate) struct Section<'a> {
     /// The line on which the block starts.
     line: usize,
     read_keys: RefCell<BTreeSet<&'static str>>,
-    /// See [`Section::tolerate_typos_of`].
-    later_keys: RefCell<BTreeSet<&'static str>>,
     /// True if no key is unknown.
     allows_any_key: Cell<bool>,
     ignored_keys: RefCell<BTreeSet<String>>,
@@ -72,7 +70,6 @@ impl<'a> Section<'a> {
             parts,
             line,
             read_keys: RefCell::default(),
-            later_keys: RefCell::default(),
             allows_any_key: Cell::new(false),
             ignored_keys: RefCell::default(),
         }
@@ -219,11 +216,20 @@ impl<'a> Section<'a> {
         found.item.value.elements().iter().map(text).collect()
     }
 
-    /// Reads the permissions of a file in octal: nine bits.
+    /// Reads the permissions of a file: nine bits in octal. Tools that write JSON give them as a decimal number, so a bare
+    /// number counts if only one reading is possible.
     pub fn permissions(&self, key: &'static str) -> Result<Option<u32>> {
-        self.parse_with(key, |text| match u32::from_str_radix(text.strip_prefix("0o").unwrap_or(text), 8) {
-            Ok(mode) if mode <= 0o777 => Ok(mode),
-            _ => Err(format!("expected octal permissions such as \"660\", got {text:?}")),
+        let is_number = self.get(key).is_some_and(|found| matches!(found.item.value.value, Value::Int(_)));
+        self.parse_with(key, |text| {
+            let read =
+                |radix| u32::from_str_radix(text.trim_start_matches("0o"), radix).ok().filter(|mode| *mode <= 0o777);
+            match (read(8), read(10).filter(|_| is_number)) {
+                (Some(octal), Some(decimal)) if octal != decimal => {
+                    Err(format!("{text} can mean two modes: write \"{decimal:04o}\" or \"{octal:04o}\""))
+                }
+                (Some(mode), _) | (None, Some(mode)) => Ok(mode),
+                (None, None) => Err(format!("expected octal permissions such as \"660\", got {text:?}")),
+            }
         })
     }
 
@@ -370,9 +376,6 @@ impl<'a> Section<'a> {
             {
                 let key = item.key();
                 let message = match self.similar_key(key) {
-                    Some(name) if self.later_keys.borrow().contains(name) => {
-                        format!("unknown key {key:?}, which has no effect (did you mean {name:?}?)")
-                    }
                     Some(name) => {
                         let message = format!("unknown key {key:?} (did you mean {name:?}?)");
                         return Err(self.error_at(file, item.line, message));
@@ -388,11 +391,6 @@ impl<'a> Section<'a> {
         }
         notes.ignored_keys.extend(self.ignored_keys.into_inner());
         Ok(())
-    }
-
-    /// Marks a key that earlier releases did not know. They started with a key that resembles it, so that stays a warning.
-    pub fn tolerate_typos_of(&self, key: &'static str) {
-        self.later_keys.borrow_mut().insert(key);
     }
 
     /// Returns the known key that an unknown one resembles.

@@ -58,8 +58,14 @@ pub fn render_name(template: &str, values: &TemplateValues<'_>) -> Result<String
 }
 
 /// The warning for a template that [`repeats_usernames`].
-pub(crate) const REPEATED_NAMES: &str = "username_template can make the same name twice, so that a request fails, or removes the \
-                                         user of another lease: add {{random 12}} to it";
+pub(crate) const REPEATED_NAMES: &str = "username_template can make the same name twice, so that a request fails, and a failed \
+                                         request leaves its user behind: add {{random 12}} to it";
+
+/// Takes the place of a rollback for a name without a random part. The user may belong to another lease; otherwise nobody has
+/// its password.
+pub(crate) fn log_kept_user(mount: &str, user: &str) {
+    tracing::warn!(mount, user, "a failed creation may have left this user behind: remove it unless a lease has it");
+}
 
 /// Makes the name of a new account from a `username_template`.
 pub(crate) fn render_username(

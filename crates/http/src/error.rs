@@ -18,6 +18,8 @@ pub enum Refusal {
     NoSuchMethod,
     /// 404: the namespace does not exist.
     NoSuchNamespace,
+    /// 412: the listener requires the header `X-Vault-Request`.
+    Unmarked,
     /// 415: PATCH needs the media type of a merge patch.
     MediaType(String),
     /// 408: the body did not arrive in time. The request had no effect.
@@ -44,6 +46,7 @@ impl Refusal {
             Refusal::Moved(to) => Reply::redirect("", to),
             Refusal::NoSuchPath => empty_errors_reply(404),
             Refusal::NoSuchMethod => empty_errors_reply(405),
+            Refusal::Unmarked => errors_reply(412, &["missing \"X-Vault-Request\" header"]),
             Refusal::NoSuchNamespace => errors_reply(404, &["namespace not found"]),
             Refusal::MediaType(given) => errors_reply(
                 415,

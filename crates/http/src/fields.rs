@@ -58,12 +58,16 @@ fn as_utf8(bytes: &[u8]) -> Result<Cow<'_, [u8]>, DecodeError> {
     })
 }
 
-/// Converts query parameters to fields: a string, or a list if a parameter is given several times. `list` and `help`
-/// choose the operation and are left out.
-pub fn from_pairs(pairs: Vec<(String, String)>) -> Map<String, Value> {
+/// Converts query parameters to fields. `list` and `help` choose the operation and are left out.
+pub fn from_query(pairs: &[(String, String)]) -> Map<String, Value> {
+    from_pairs(pairs.iter().filter(|(name, _)| name != "list" && name != "help").cloned())
+}
+
+/// A field is a string, or a list if its name is given several times.
+fn from_pairs(pairs: impl IntoIterator<Item = (String, String)>) -> Map<String, Value> {
     let mut fields = Map::new();
     for (name, value) in pairs {
-        if name == "list" || name == "help" || name.is_empty() || name.starts_with(json::RESERVED_PREFIX) {
+        if name.is_empty() || name.starts_with(json::RESERVED_PREFIX) {
             continue;
         }
         let value = Value::String(value);
@@ -117,6 +121,12 @@ mod tests {
             Err(Refusal::Core(Error::Invalid(messages))) => messages.join(";"),
             other => panic!("not refused: {other:?}"),
         }
+    }
+
+    #[test]
+    fn a_form_keeps_the_names_that_choose_an_operation_in_a_query() {
+        let fields = parse_body(b"list=1&help=2&b=3", true).unwrap();
+        assert_eq!(Value::Object(fields), serde_json::json!({ "list": "1", "help": "2", "b": "3" }));
     }
 
     #[test]

@@ -1,11 +1,14 @@
-//! `X-Forwarded-For`: the header in which an HTTP proxy passes the client's address.
+//! `X-Forwarded-For`: the header in which an HTTP proxy passes the client's address, and the one with its certificate.
 
 use std::net::{IpAddr, SocketAddr};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
 
 use holdfast_backend::logical::Client;
-use holdfast_config::listener::ForwardedFor;
+use holdfast_base::text::pem;
+use holdfast_config::listener::{CertificateDecoder, ForwardedFor};
 
 /// Returns the client's address: the peer's, or the one that an authorized proxy reports. Each proxy adds an address
 /// at the end, so the header is read from its end, without the last `hop_skips` addresses.
@@ -41,7 +44,36 @@ pub fn resolve_client(peer: Client, headers: &HeaderMap, options: &ForwardedFor)
     let address =
         parse_address(named).ok_or("malformed x-forwarded-for request: the client's entry is not an address")?;
     // The certificate of this connection is the proxy's, with which each of its clients could log in.
-    Ok(Client { address: address.to_canonical().to_string().into(), certificates: Default::default(), ..peer })
+    let certificates = read_certificates(headers, options)?.into();
+    Ok(Client { address: address.to_canonical().to_string().into(), certificates, ..peer })
+}
+
+/// Returns the chain in DER that the proxy has got from its client. It is empty if the client has none.
+fn read_certificates(headers: &HeaderMap, options: &ForwardedFor) -> Result<Vec<Vec<u8>>, String> {
+    let Some(name) = &options.certificate_header else { return Ok(Vec::new()) };
+    let mut values = match headers.get_all(name).iter().collect::<Vec<_>>()[..] {
+        [] => return Ok(Vec::new()),
+        [value] if value.is_empty() => return Ok(Vec::new()),
+        [value] => vec![value.as_bytes().to_vec()],
+        // One of them is the client's own, and anybody can name a certificate.
+        _ => return Err(format!("{name} is given twice: the proxy must replace the client's header")),
+    };
+    for decoder in &options.certificate_decoders {
+        let decode = |value: &Vec<u8>| match decoder {
+            CertificateDecoder::Url => Some(vec![percent_encoding::percent_decode(value).collect()]),
+            CertificateDecoder::Base64 => {
+                let text: Vec<u8> = value.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
+                Some(vec![STANDARD.decode(text).ok()?])
+            }
+            CertificateDecoder::Pem => Some(pem::certificates(value).ok()?.iter().map(|der| der.to_vec()).collect()),
+            CertificateDecoder::Rfc9440 => {
+                Some(vec![STANDARD.decode(value.strip_prefix(b":")?.strip_suffix(b":")?).ok()?])
+            }
+        };
+        let decoded: Option<Vec<Vec<Vec<u8>>>> = values.iter().map(decode).collect();
+        values = decoded.ok_or_else(|| format!("cannot decode the certificate in {name} as {decoder:?}"))?.concat();
+    }
+    Ok(values)
 }
 
 /// Parses an address. Some proxies add a port to it.
@@ -67,6 +99,7 @@ mod tests {
             hop_skips,
             reject_not_present: rejects.0,
             reject_not_authorized: rejects.1,
+            ..ForwardedFor::default()
         };
         let own = Client { address: peer.into(), port: 9, certificates: [vec![1]].into(), ..Client::default() };
         let client = resolve_client(own, &headers, &options)?;

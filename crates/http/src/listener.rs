@@ -82,6 +82,8 @@ pub struct ListenerOptions {
     pub hidden: Vec<&'static str>,
     /// Requests whose path begins with one of these get status 405.
     pub closed: Vec<&'static str>,
+    /// Whether requests need `X-Vault-Request: true`, except health checks and metrics.
+    pub requires_header: bool,
 }
 
 impl ListenerOptions {
@@ -105,6 +107,7 @@ impl ListenerOptions {
             metrics_path: None,
             hidden: Vec::new(),
             closed: Vec::new(),
+            requires_header: false,
         }
     }
 }
@@ -397,6 +400,7 @@ async fn bind_listener(
         serves: options.serves,
         hidden: options.hidden,
         closed: options.closed,
+        requires_header: options.requires_header,
         under_way: crate::service::InFlightCounter::default(),
         throttle: LogThrottle::default(),
     });

@@ -96,7 +96,7 @@ impl RequestHead {
 
     /// Returns the fields: those of a write's body, or of another operation's query.
     pub(crate) fn parse_fields(&self, headers: &HeaderMap, body: &[u8]) -> Result<ParsedFields, Refusal> {
-        let mut query = fields::from_pairs(self.query.clone());
+        let mut query = fields::from_query(&self.query);
         let (mut data, misplaced) = match self.operation {
             Operation::Help => return Ok(ParsedFields::default()),
             Operation::Create | Operation::Update | Operation::Patch => {

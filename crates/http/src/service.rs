@@ -54,6 +54,8 @@ pub struct Service {
     pub hidden: Vec<&'static str>,
     /// Paths that end with a slash; requests for them or below them are refused.
     pub closed: Vec<&'static str>,
+    /// Whether requests need `X-Vault-Request: true`, except health checks and metrics.
+    pub requires_header: bool,
     /// Number of running requests.
     pub under_way: InFlightCounter,
     /// Limits the log lines about failed handshakes.
@@ -326,7 +328,7 @@ impl Service {
     ) -> Result<StreamingReply, Refusal> {
         let pieces = crate::body::stream_body(body, &parts.headers);
         // The body contains no fields.
-        let data = fields::from_pairs(head.query.clone());
+        let data = fields::from_query(&head.query);
         let request = head.request_without_fields(id.to_string(), &parts.headers, client);
         let request = Request { data, upload: Some(Upload::new(pieces)), ..request };
         let held = Arc::new(BufferedBody::default().with_permit(place));
@@ -370,6 +372,10 @@ impl Service {
             return Err(Refusal::NoSuchMethod);
         }
         let is_metrics = head.path.trim_end_matches('/') == "sys/metrics";
+        let is_marked = || parts.headers.get("x-vault-request").is_some_and(|value| value == "true");
+        if self.requires_header && !is_metrics && !is_health(&head) && !is_marked() {
+            return Err(Refusal::Unmarked);
+        }
         match self.serves {
             ServedPaths::AllButMetrics if is_metrics => Err(Refusal::Core(Error::denied())),
             ServedPaths::OnlyMetrics if !is_metrics => Err(Refusal::NoSuchPath),

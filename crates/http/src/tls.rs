@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -21,6 +20,7 @@ use holdfast_base::runtime::{Clock, Disk};
 use holdfast_base::sync::RwLock;
 use holdfast_base::telemetry::Metrics;
 use holdfast_base::telemetry::dependencies::Part;
+use holdfast_base::text::pem;
 use holdfast_base::x509::{accept_version1, as_version3, is_ca_used_as_leaf, is_unsupported_version};
 use holdfast_config::listener::{self, ClientAuth, TlsVersion};
 use holdfast_core::journal::event::HandshakeFailure;
@@ -443,33 +443,13 @@ async fn load_certificates(
     path: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let bytes = read_file(disk, key, path).await?;
-    let content = |reason: String| TlsError::Content { key, path: path.to_path_buf(), reason };
-    // `cat` joins the markers if a file has no final newline, and the parser would skip the second certificate.
-    let text = holdfast_base::text::decode_lossy(&bytes).replace("----------BEGIN", "-----\n-----BEGIN");
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(text.as_bytes())
-        .collect::<Result<_, _>>()
-        .map_err(|error| content(format!("not a PEM file: {error}")))?;
-    match chain.is_empty() {
-        true => Err(content("it contains no certificate".to_string())),
-        false => Ok(chain),
-    }
+    pem::certificates(&bytes).map_err(|reason| TlsError::Content { key, path: path.into(), reason: reason.into() })
 }
 
 async fn load_private_key(disk: &Disk, path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let bytes = read_file(disk, "tls_key_file", path).await?;
-    PrivateKeyDer::from_pem_slice(holdfast_base::text::decode_lossy(&bytes).as_bytes()).map_err(|error| {
-        TlsError::Content {
-            key: "tls_key_file",
-            path: path.to_path_buf(),
-            reason: match error {
-                rustls::pki_types::pem::Error::NoItemsFound if bytes.windows(9).any(|text| text == b"ENCRYPTED") => {
-                    "the private key is encrypted: give an unencrypted PEM file".to_string()
-                }
-                rustls::pki_types::pem::Error::NoItemsFound => "it contains no private key".to_string(),
-                error => format!("not a PEM file: {error}"),
-            },
-        }
-    })
+    let key = "tls_key_file";
+    let bytes = read_file(disk, key, path).await?;
+    pem::private_key(&bytes).map_err(|reason| TlsError::Content { key, path: path.into(), reason: reason.into() })
 }
 
 fn protocol_versions(options: &listener::Tls) -> Vec<&'static SupportedProtocolVersion> {

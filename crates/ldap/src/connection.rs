@@ -69,6 +69,7 @@ pub struct PasswordChange<'a> {
 
 pub struct LdapConnection {
     stream: Stream,
+    url: String,
     /// Id of the last message that was sent.
     last: u32,
     unread: Vec<u8>,
@@ -90,16 +91,16 @@ struct Message {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SearchEntry {
     pub dn: String,
-    /// The values of the requested attribute.
+    /// The values of the requested attribute that are UTF-8.
     pub values: Vec<String>,
-    /// The same values as bytes, for attributes that are not text.
+    /// All its values.
     pub bytes: Vec<Vec<u8>>,
 }
 
 pub struct Search<'a> {
     pub base: &'a str,
     pub filter: &'a str,
-    /// The attribute to return.
+    /// The attribute to return, or several with spaces between them.
     pub attribute: &'a str,
 }
 
@@ -132,8 +133,14 @@ impl LdapConnection {
         let (host, port, secure) = parse_url(url)?;
         let stream = runtime.net.connect(&format!("{host}:{port}")).await.map_err(|error| error.to_string())?;
         let page = u32::try_from(config.max_page_size).ok().filter(|size| *size > 0);
-        let mut directory =
-            LdapConnection { stream, last: 0, unread: Vec::new(), deadline: config.request_timeout, page };
+        let mut directory = LdapConnection {
+            stream,
+            url: url.into(),
+            last: 0,
+            unread: Vec::new(),
+            deadline: config.request_timeout,
+            page,
+        };
         if !secure && !config.starttls {
             return Ok(directory);
         }
@@ -165,6 +172,11 @@ impl LdapConnection {
             return Err("the server does not support TLS 1.3, which tls_min_version requires".into());
         }
         Ok(LdapConnection { stream: secured.stream, ..directory })
+    }
+
+    /// Returns the one of the configured URLs that has answered.
+    pub fn url(&self) -> &str {
+        &self.url
     }
 
     /// Logs in at the directory. Returns whether the password is right. An empty password is never sent: a directory
@@ -313,7 +325,10 @@ impl LdapConnection {
                 encode_integer(2, u32::try_from(self.deadline.as_secs()).unwrap_or(0)),
                 encode_value(1, &[0]),
                 filter,
-                encode_sequence(0x30, &[encode_value(4, search.attribute.as_bytes())]),
+                encode_sequence(
+                    0x30,
+                    &Vec::from_iter(search.attribute.split(' ').map(|it| encode_value(4, it.as_bytes()))),
+                ),
             ],
         );
         let id = self.send(request, page.map(PageRequest::paging_control)).await.map_err(unavailable_error)?;
@@ -324,7 +339,7 @@ impl LdapConnection {
                 0x64 if found.len() < ENTRIES_MAX => {
                     let entry = parse_entry(&content).ok_or_else(|| unavailable_error(MALFORMED.into()))?;
                     // An entry has each value twice.
-                    let mut sizes = entry.values.iter().map(|value| 2 * value.len()).chain([entry.dn.len()]);
+                    let mut sizes = entry.bytes.iter().map(|value| 2 * value.len()).chain([entry.dn.len()]);
                     sizes
                         .try_for_each(|bytes| budget.spend(bytes))
                         .map_err(|error| Error::invalid(format!("LDAP: {error}")))?;
@@ -487,19 +502,19 @@ impl LdapResult {
 }
 
 fn parse_entry(content: &[u8]) -> Option<SearchEntry> {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let text = |bytes: &[u8]| str::from_utf8(bytes).ok().map(String::from);
     let mut parts = BerReader(content);
-    let mut found = SearchEntry { dn: text(parts.expect(4)?), ..SearchEntry::default() };
+    let mut found = SearchEntry { dn: text(parts.expect(4)?)?, ..SearchEntry::default() };
     let mut attributes = BerReader(parts.expect(0x30)?);
     while let Some((0x30, attribute)) = attributes.next() {
         let mut attribute = BerReader(attribute);
         attribute.expect(4)?;
         let mut values = BerReader(attribute.expect(0x31)?);
         while let Some((4, value)) = values.next() {
-            if found.values.len() == VALUES_MAX {
+            if found.bytes.len() == VALUES_MAX {
                 return None;
             }
-            found.values.push(text(value));
+            found.values.extend(text(value));
             found.bytes.push(value.to_vec());
         }
     }

@@ -6,10 +6,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::connection::parse_url;
+use holdfast_backend::import::kinds::{Caveat, text};
 use holdfast_backend::import::{ImportResult, Object};
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::text::split_list;
+use holdfast_base::url::is_local_host;
 
 const TLS_VERSIONS: [&str; 4] = ["tls10", "tls11", "tls12", "tls13"];
 
@@ -24,7 +26,11 @@ pub const FIELDS: &[Field] = &[
     .splits_at_commas()
     .main()
     .defaults_to("ldap://127.0.0.1"),
-    Field::new("starttls", FieldKind::Flag, "Starts TLS on an `ldap://` connection."),
+    Field::new(
+        "starttls",
+        FieldKind::Flag,
+        "Starts TLS on an `ldap://` connection. The default for a new one to another host.",
+    ),
     Field::new("insecure_tls", FieldKind::Flag, "Does not verify the directory's certificate."),
     Field::new(
         "certificate",
@@ -103,12 +109,23 @@ impl Default for ConnectionSettings {
     }
 }
 
+/// Stored and imported settings keep their behaviour, but a script that writes them again gets StartTLS.
+pub const PLAIN_TEXT: Caveat = Caveat {
+    applies: |data| has_plain_remote_url(text(data, "url")) && data.get("starttls").is_none_or(|flag| *flag != true),
+    advice: "passwords go to another host in plain text. A new configuration uses StartTLS, unless it has starttls=false",
+};
+
+fn has_plain_remote_url(urls: &str) -> bool {
+    split_list(urls).any(|url| parse_url(url).is_ok_and(|(host, _, is_secure)| !is_secure && !is_local_host(&host)))
+}
+
 impl ConnectionSettings {
     /// Changes the settings that a request gives.
     ///
     /// # Errors
     /// 400 for an invalid value.
     pub fn apply_fields(&mut self, request: &Request) -> Result<()> {
+        let had_plain_url = has_plain_remote_url(&self.url);
         for (field, text) in [
             ("url", &mut self.url),
             ("certificate", &mut self.certificate),
@@ -121,7 +138,8 @@ impl ConnectionSettings {
                 *text = given;
             }
         }
-        self.starttls = request.flag("starttls")?.unwrap_or(self.starttls);
+        let has_new_plain_url = !had_plain_url && has_plain_remote_url(&self.url);
+        self.starttls = request.flag("starttls")?.unwrap_or(self.starttls || has_new_plain_url);
         self.insecure_tls = request.flag("insecure_tls")?.unwrap_or(self.insecure_tls);
         for (field, time) in
             [("connection_timeout", &mut self.connection_timeout), ("request_timeout", &mut self.request_timeout)]
@@ -194,7 +212,8 @@ pub fn import_fields(mut config: Object) -> ImportResult<Object> {
         let seconds = config.integer(name)?.to_string();
         config = config.with(name, seconds);
     }
-    Ok(config.renamed(CONFIG_NAMES).without_empty(&[
+    let starttls = config.is_set("starttls");
+    Ok(config.with("starttls", starttls).renamed(CONFIG_NAMES).without_empty(&[
         "dereference_aliases",
         "schema",
         "tls_min_version",

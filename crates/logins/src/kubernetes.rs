@@ -147,7 +147,7 @@ static ENDPOINTS: &[Endpoint] = &[
         fields: CONFIG_FIELDS,
         verbs: &[
             read("Returns the configuration.", serve!(read_config)).with_response_fields(CONFIG_SHOWN),
-            update("Replaces the configuration.", serve!(write_config)).daily("Cluster").replaces_object(),
+            update("Replaces the configuration. For the same host, it keeps the keys and the checked issuer that it does not name.", serve!(write_config)).daily("Cluster").replaces_object(),
         ],
     },
     roles::list_endpoint::<Role>("role"),
@@ -248,7 +248,7 @@ async fn write_config(call: Call<'_>) -> Result<Response> {
     let request = call.request;
     let text = |field: &str| Ok::<_, Error>(request.text(field)?.unwrap_or_default());
     let given_keys = request.list("pem_keys")?.unwrap_or_default();
-    let config = Config {
+    let mut config = Config {
         kubernetes_host: text("kubernetes_host")?.trim().to_string(),
         kubernetes_ca_cert: text("kubernetes_ca_cert")?,
         token_reviewer_jwt: text("token_reviewer_jwt")?.trim().to_string(),
@@ -264,6 +264,16 @@ async fn write_config(call: Call<'_>) -> Result<Response> {
     let has_only_blanks = config.pem_keys.is_empty() && !given_keys.is_empty();
     if has_only_blanks || !config.pem_keys.iter().all(|pem| crate::jwt::is_public_key_pem(pem)) {
         return Err(Error::field("pem_keys", "expected public keys or certificates in PEM"));
+    }
+    // A script that only replaces the reviewer's token must not lift a restriction.
+    if let Some(old) = record::get::<Config>(call.txn, CONFIG).await?.filter(|old| old.host() == config.host()) {
+        let is_unnamed = |field: &str| request.data.get(field).is_none_or(Value::is_null);
+        if is_unnamed("pem_keys") {
+            config.pem_keys = old.pem_keys;
+        }
+        if is_unnamed("issuer") && is_unnamed("disable_iss_validation") && !old.disable_iss_validation {
+            (config.issuer, config.disable_iss_validation) = (old.issuer, false);
+        }
     }
     record::put(call.txn, CONFIG, &config);
     Ok(Response::empty())

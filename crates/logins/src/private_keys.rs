@@ -3,19 +3,17 @@
 
 use serde_json::Value;
 
-/// Removes the PEM blocks of private keys from a text. Returns whether there was one.
+use holdfast_base::text::pem;
+
+/// Leaves only the other PEM blocks of a text with a private key, or nothing if one is damaged. Returns whether there was
+/// a key.
 pub(crate) fn remove(text: &mut String) -> bool {
-    const BEGIN: &str = "-----BEGIN ";
-    let mut blocks = text.split(BEGIN);
-    let mut kept = blocks.next().unwrap_or_default().to_string();
-    for block in blocks.filter(|block| !block.split("-----").next().is_some_and(|label| label.contains("PRIVATE KEY")))
-    {
-        kept.push_str(BEGIN);
-        kept.push_str(block);
+    let has_key = text.contains("PRIVATE KEY-----") || text.contains("PRIVATE KEY BLOCK-----");
+    if has_key {
+        let blocks = pem::blocks(text.as_bytes()).unwrap_or_default();
+        *text = blocks.iter().filter(|block| !pem::is_private_key(block)).map(pem::encode).collect();
     }
-    let had_key = kept.len() < text.len();
-    *text = kept;
-    had_key
+    has_key
 }
 
 /// Returns the data of a read without private keys in any of its texts.
@@ -48,7 +46,7 @@ mod tests {
         let certificate = block("CERTIFICATE");
         for label in ["PRIVATE KEY", "EC PRIVATE KEY", "ENCRYPTED PRIVATE KEY"] {
             let given = format!("our CA\n{0}{certificate}{0}", block(label));
-            assert_eq!(strip_from_json(json!({ "a": [given] })), json!({ "a": [format!("our CA\n{certificate}")] }));
+            assert_eq!(strip_from_json(json!({ "a": [given] })), json!({ "a": [certificate.replace('\r', "")] }));
         }
         assert!(!remove(&mut (certificate + &block("PUBLIC KEY"))));
     }

@@ -51,7 +51,7 @@ static ENDPOINTS: &[Endpoint] = &[
                 .with_response_fields(&FIELDS),
             update("Creates a user, or changes the given fields.", serve!(roles::write::<User>, param(0)))
                 .with_exists_check(roles::exists::<User>),
-            delete("Deletes the user. The user's tokens stay valid.", serve!(roles::delete::<User>, param(0))),
+            delete("Deletes the user and its alias, and ends its tokens.", serve!(delete_user, param(0))),
         ],
     },
     Endpoint {
@@ -116,7 +116,6 @@ impl Logins for Userpass {
         Box::pin(async move {
             let name = remembered.get("username").map(String::as_str).unwrap_or_default();
             let user: Option<User> = roles::get(call.txn, name).await?;
-            // The tokens of a deleted user stay valid until they end, but are not renewed.
             let user = user.ok_or_else(|| Error::invalid("the user of this token does not exist any more"))?;
             Ok(roles::renewal_with_same_policies(user.token))
         })
@@ -171,6 +170,15 @@ fn check_hash(hash: &str) -> Result<()> {
         }
     };
     Err(Error::field("password_hash", &format!("expected {expected}")))
+}
+
+async fn delete_user(call: Call<'_>, name: &str) -> Result<Effect> {
+    let name = name.to_lowercase();
+    if call.txn.get(&roles::storage_key::<User>(&name)).await?.is_none() {
+        return Ok(Response::empty().into());
+    }
+    User::delete(call, &name).await?;
+    Ok(Effect::DeleteUser { login_path: format!("login/{name}"), alias: name })
 }
 
 async fn change_password(mut call: Call<'_>, name: &str) -> Result<Response> {

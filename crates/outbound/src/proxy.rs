@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 use crate::address::{Address, Target};
 use holdfast_base::cidr;
 use holdfast_base::text::split_list;
-use holdfast_base::url::{UrlParts, with_default_scheme};
+use holdfast_base::url::{UrlParts, is_local_host, with_default_scheme};
 
 /// The proxies in the settings, each as `[http[s]://][user:password@]host:port`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl Proxies {
             return Ok(None);
         };
         let by_scheme = if *tls { &self.https } else { &self.http };
-        let by_scheme = by_scheme.as_ref().filter(|_| !is_local(host) && !self.is_excluded(host, *port));
+        let by_scheme = by_scheme.as_ref().filter(|_| !is_local_host(host) && !self.is_excluded(host, *port));
         self.all.as_ref().or(by_scheme).map(|text| Proxy::parse(text)).transpose()
     }
 
@@ -93,10 +93,6 @@ impl Proxy {
             UrlParts::split(&text).and_then(|url| url.userinfo()).map(|user| Vec::from_iter(percent_decode_str(user)));
         Ok(Proxy { address, authorization: user.map(|user| format!("Basic {}", STANDARD.encode(user))) })
     }
-}
-
-fn is_local(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 #[cfg(test)]

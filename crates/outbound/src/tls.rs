@@ -6,7 +6,6 @@ use std::sync::Arc;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, alg_id};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -218,10 +217,7 @@ fn parse_identity(
     key: &[u8],
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), &'static str> {
     let chain = parse_certificates(chain).ok_or("certificate")?;
-    Ok((
-        chain,
-        PrivateKeyDer::from_pem_slice(holdfast_base::text::decode_lossy(key).as_bytes()).map_err(|_| "private key")?,
-    ))
+    Ok((chain, holdfast_base::text::pem::private_key(key).map_err(|_| "private key")?))
 }
 
 async fn read_file(runtime: &Runtime, path: &Path) -> Result<bytes::Bytes, String> {
@@ -233,10 +229,7 @@ async fn read_file(runtime: &Runtime, path: &Path) -> Result<bytes::Bytes, Strin
 
 /// Returns the certificates of a PEM text, or `None` if there is none or one is invalid.
 fn parse_certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
-    let found: Vec<_> = CertificateDer::pem_slice_iter(holdfast_base::text::decode_lossy(pem).as_bytes())
-        .collect::<Result<_, _>>()
-        .ok()?;
-    (!found.is_empty()).then_some(found)
+    holdfast_base::text::pem::certificates(pem).ok()
 }
 
 fn describe_error(error: &Error, name: &str) -> String {

@@ -10,7 +10,7 @@ pub fn read_text(path: &Path) -> Result<String, String> {
 
 /// Reads a log or a trace, which a few damaged bytes do not make useless.
 pub fn read_log(path: &Path) -> Result<String, String> {
-    Ok(text::decode_lossy(&read(path)?).into_owned())
+    Ok(encoding_rs::UTF_8.decode(&read(path)?).0.into_owned())
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {

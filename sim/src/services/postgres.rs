@@ -11,7 +11,7 @@ use super::accounts::{Accounts, CallOutcome, ROOT};
 pub const ADDRESS: [u8; 4] = [10, 0, 0, 203];
 
 /// Template for the connection URL of the database engine.
-pub const URL: &str = "postgresql://{{username}}:{{password}}@10.0.0.203:5432/app";
+pub const URL: &str = "postgresql://{{username}}:{{password}}@10.0.0.203:5432/app?sslmode=disable";
 
 /// Statement that creates a user.
 pub const CREATE: &str = "CREATE ROLE \"{{name}}\" PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'";

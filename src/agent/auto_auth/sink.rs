@@ -93,8 +93,9 @@ async fn write(
         };
         text = encrypt::encrypt_token(&text, &key, options.derive_key, aad.as_bytes(), &shared.runtime.entropy)?;
     }
+    let mode = sink.mode.unwrap_or_else(files::default_mode);
     let access =
-        FileAccess { mode: sink.mode, default_mode: 0o640, user: sink.owner.clone(), group: sink.group.clone() };
+        FileAccess { mode: Some(mode), default_mode: mode, user: sink.owner.clone(), group: sink.group.clone() };
     let bytes = text.danger_expose().to_vec().into();
     files::write(&shared.runtime, &sink.path, bytes, &access).await.map_err(|error| error.to_string())
 }

@@ -64,7 +64,8 @@ impl Proxy {
 
     fn serve_metrics(&self, query: &str) -> Response<ProxyBody> {
         let kept = self.cache.as_ref().map_or((0, 0), |store| store.lock().size());
-        match query.split('&').find_map(|pair| pair.strip_prefix("format=")) {
+        let format = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "format");
+        match format.as_ref().map(|(_, value)| &**value) {
             Some("prometheus") => build_response(
                 StatusCode::OK,
                 "text/plain; version=0.0.4",

@@ -36,7 +36,7 @@ impl Proxy {
             return error_response(StatusCode::NOT_FOUND, "this listener only serves /agent/v1/metrics");
         }
         let marked = request.headers().get(REQUEST).is_some_and(|value| value == "true");
-        if options.require_request_header && !only_metrics && !marked {
+        if options.listener.require_request_header && !only_metrics && !marked {
             return error_response(StatusCode::PRECONDITION_FAILED, "missing \"X-Vault-Request\" header");
         }
         if agent_endpoint(path).is_some() {

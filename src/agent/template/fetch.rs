@@ -169,7 +169,6 @@ async fn issue_certificate(
     files: &[PathBuf],
 ) -> Result<FetchedData, FetchError> {
     let Runtime { disk, clock, .. } = client.runtime();
-    let name = arguments.get("common_name").map(String::as_str);
     let held = |found: certificate::Certificate| FetchedData {
         mark: found.value.to_json(),
         value: found.value,
@@ -178,20 +177,35 @@ async fn issue_certificate(
     };
     for file in files {
         let text = disk.read_if_exists(file).await.ok().flatten().unwrap_or_default();
-        let found = certificate::find_certificate(&String::from_utf8_lossy(&text), name, clock.now());
-        // A certificate for a CSR comes without its key.
-        if let Some(found) = found.filter(|found| found.has_key || arguments.contains_key("csr")) {
+        if let Some(found) = certificate::find_in_file(&text, arguments)
+            && let Some(chain) = read_issuer_chain(client, path).await
+            && found.is_issued_by(&chain)
+            && let Some(found) = found.with_chain(&chain, clock.now())
+        {
             return Ok(held(found));
         }
     }
     let issued = client.send(ApiRequest::put(path, json!(arguments))).await?;
     let data = issued.secret().and_then(|secret| secret.data).unwrap_or_default();
-    let text = |field: &str| data.get(field).and_then(Json::as_str).unwrap_or_default();
-    let chain = data.get("ca_chain").and_then(Json::as_array).map(Vec::as_slice).unwrap_or_default();
-    let own = [text("certificate"), text("private_key"), text("issuing_ca")];
-    let all: Vec<&str> = own.into_iter().chain(chain.iter().filter_map(Json::as_str)).collect();
-    let found = certificate::find_certificate(&all.join("\n"), None, clock.now());
+    let found = certificate::Leaf::find(join_fields(&data, ["certificate", "private_key"]).as_bytes());
+    let found = found.and_then(|found| found.with_chain(&join_fields(&data, ["issuing_ca", "ca_chain"]), clock.now()));
     found.map(held).ok_or_else(|| format!("{path:?} returned no certificate").into())
+}
+
+/// Returns the CAs of the issuer that `path` names, or of the mount's default issuer. A file may have only some of them.
+async fn read_issuer_chain(client: &Client, path: &str) -> Option<String> {
+    let (front, _) = path.rsplit_once("/issue/").or_else(|| path.rsplit_once("/sign/"))?;
+    let path =
+        if front.contains("/issuer/") { format!("{front}/json") } else { format!("{front}/issuer/default/json") };
+    let data = client.logical(ApiRequest::get(path)).await.ok()??.data?;
+    Some(join_fields(&data, ["certificate", "ca_chain"]))
+}
+
+/// Joins the texts and lists of texts in these fields.
+fn join_fields(data: &serde_json::Map<String, Json>, names: [&str; 2]) -> String {
+    let values = names.into_iter().filter_map(|name| data.get(name));
+    let values = values.flat_map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
+    values.filter_map(Json::as_str).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]

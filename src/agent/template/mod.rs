@@ -65,11 +65,21 @@ pub async fn run_variables(
 
 /// Parses all templates, so that their errors are reported before a login uses up its credentials.
 pub async fn check(shared: &AgentContext, config: &AgentConfig) -> TaskResult {
+    default_mode(shared)?;
     let files = config.templates.iter().map(|template| &template.text);
     for text in files.chain(config.env_templates.iter().map(|template| &template.text)) {
         RenderJob::load(shared, text, Target::Variable(String::new())).await?;
     }
     Ok(())
+}
+
+/// Returns the permissions of a new destination without `perms`.
+fn default_mode(shared: &AgentContext) -> Result<u32, String> {
+    const VARIABLE: &str = "HOLDFAST_TEMPLATE_PERMS";
+    let usual = super::files::default_mode();
+    let Some(text) = shared.environment.get(VARIABLE).filter(|text| !text.is_empty()) else { return Ok(usual) };
+    let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777);
+    mode.ok_or_else(|| format!("{VARIABLE}: expected octal permissions such as 0640, got {text:?}"))
 }
 
 /// The file or variable for the text of a template.
@@ -107,12 +117,17 @@ struct RenderJob {
 impl RenderJob {
     async fn load(shared: &AgentContext, text: &TemplateText, target: Target) -> Result<RenderJob, String> {
         let (name, source) = match &text.text {
-            TemplateSource::Inline(source) => (format!("{} (contents)", text.origin), source.clone()),
+            TemplateSource::Inline(source) => (format!("{} (contents)", text.origin), source.clone().into_bytes()),
             TemplateSource::File(path) => {
                 let name = path.display().to_string();
                 let bytes = shared.runtime.disk.read(path).await.map_err(|error| format!("{name}: {error}"))?;
-                let source = holdfast_base::text::decode(&bytes).map_err(|error| format!("{name}: {error}"))?;
-                (name, source.into_owned())
+                // The output has the bytes of its source, but in UTF-16 no delimiter would be found.
+                if bytes.contains(&0) {
+                    let source = holdfast_base::text::decode(&bytes).map_err(|error| format!("{name}: {error}"))?;
+                    (name, source.as_bytes().to_vec())
+                } else {
+                    (name, bytes.to_vec())
+                }
             }
         };
         let (left, right) = (text.left_delimiter.clone(), text.right_delimiter.clone());
@@ -433,7 +448,7 @@ impl Renderer {
     /// Queues the template's command if the destination or one of its further files has changed.
     async fn write_destination(&mut self, at: usize, text: Bytes, mut has_changed: bool) -> TaskResult {
         let Target::File(template) = &self.jobs[at].target else { return Ok(()) };
-        if output::write(&self.shared.runtime, template, text.clone()).await? {
+        if output::write(&self.shared.runtime, template, text.clone(), default_mode(&self.shared)?).await? {
             tracing::info!("wrote {}", template.destination.display());
             has_changed = true;
         }

@@ -8,27 +8,31 @@ use bytes::Bytes;
 
 use crate::agent::StopSignal;
 use crate::agent::files::{self, FileAccess};
+use holdfast_backend::token::role::matches_glob;
 use holdfast_base::runtime::child::Child;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::{Pool, Runtime, real};
 use holdfast_config::agent::{Command, Template};
 use holdfast_config::template::ExtraFile;
 
-/// Writes `text` to the template's file. Returns whether the file has changed.
+/// Writes `text` to the template's file. Returns whether its text has changed.
 ///
 /// # Errors
 /// The error names the file.
-pub async fn write(runtime: &Runtime, template: &Template, text: Bytes) -> Result<bool, String> {
+pub async fn write(runtime: &Runtime, template: &Template, text: Bytes, default_mode: u32) -> Result<bool, String> {
     let path = &template.destination;
     let shown = |error: std::io::Error| format!("{}: {error}", path.display());
     let old = runtime.disk.read_if_exists(path).await.map_err(shown)?;
-    if old.as_ref() == Some(&text) {
+    let has_changed = old.as_ref() != Some(&text);
+    let wanted =
+        FileAccess { mode: template.perms, default_mode, user: template.user.clone(), group: template.group.clone() };
+    if !has_changed && files::has_access(runtime, path, &wanted).await.map_err(shown)? {
         return Ok(false);
     }
     if template.create_dest_dirs {
         make_directories(runtime, path).await.map_err(shown)?;
     }
-    let mut access = FileAccess { mode: template.perms, default_mode: 0o644, user: None, group: None };
+    let mut access = FileAccess { user: None, group: None, ..wanted };
     if let Some(old) = old {
         // Users who could read the old file can also read the new one.
         let from = path.clone();
@@ -37,17 +41,17 @@ pub async fn write(runtime: &Runtime, template: &Template, text: Bytes) -> Resul
         if let Some([user, group]) = owner {
             (access.user, access.group) = (Some(user), Some(group));
         }
-        if template.backup {
+        if template.backup && has_changed {
             let mut backup = path.as_os_str().to_os_string();
             backup.push(".bak");
-            let access = FileAccess { mode: Some(mode), ..access.clone() };
+            let access = FileAccess { mode: Some(template.perms.unwrap_or(mode)), ..access.clone() };
             files::write(runtime, Path::new(&backup), old, &access).await.map_err(shown)?;
         }
     }
-    access.user = template.user.clone().or(access.user);
-    access.group = template.group.clone().or(access.group);
+    access.user = wanted.user.or(access.user);
+    access.group = wanted.group.or(access.group);
     files::write(runtime, path, text, &access).await.map_err(shown)?;
-    Ok(true)
+    Ok(has_changed)
 }
 
 /// Writes the files of the template function `writeToFile`, each once with its complete content. Returns whether any
@@ -76,18 +80,19 @@ pub async fn write_extra_files(runtime: &Runtime, all: Vec<ExtraFile>) -> Result
         let path = Path::new(&name);
         let shown = |error: std::io::Error| format!("writeToFile: {name}: {error}");
         let old = runtime.disk.read_if_exists(path).await.map_err(shown)?;
-        if old.is_some_and(|old| old == text) {
+        let is_same = old.is_some_and(|old| old == text);
+        if is_same && files::has_access(runtime, path, &access).await.map_err(shown)? {
             continue;
         }
         make_directories(runtime, path).await.map_err(shown)?;
         files::write(runtime, path, text.into(), &access).await.map_err(shown)?;
         tracing::info!("wrote {name}");
-        has_changed = true;
+        has_changed |= !is_same;
     }
     Ok(has_changed)
 }
 
-/// Creates the missing directories of a file. Other users may enter them: the file has its own permissions.
+/// Creates the missing directories of a file. Other users may enter them if the umask allows it.
 async fn make_directories(runtime: &Runtime, file: &Path) -> std::io::Result<()> {
     let mut missing = Vec::new();
     for directory in file.ancestors().skip(1).filter(|directory| !directory.as_os_str().is_empty()) {
@@ -98,8 +103,9 @@ async fn make_directories(runtime: &Runtime, file: &Path) -> std::io::Result<()>
     }
     let Some(last) = missing.first() else { return Ok(()) };
     runtime.disk.create_dir_all(last).await?;
+    let mode = 0o755 & !real::umask();
     let open_all =
-        move || missing.iter().try_for_each(|directory| real::set_owner_and_mode(directory, None, None, Some(0o755)));
+        move || missing.iter().try_for_each(|directory| real::set_owner_and_mode(directory, None, None, Some(mode)));
     runtime.offload.run(Pool::Disk, open_all).await
 }
 
@@ -116,7 +122,12 @@ pub async fn run_command(command: Command, stop: StopSignal) -> Result<(), Strin
         words => words.to_vec(),
     };
     let shown = command.words.join(" ");
-    let mut child = Child::start(&words, &BTreeMap::new(), true).map_err(|error| format!("{shown:?}: {error}"))?;
+    let env = &command.env;
+    let inherits = |name: &str| {
+        let is_listed = |patterns: &Vec<String>| patterns.iter().any(|pattern| matches_glob(pattern, name));
+        env.allowed.as_ref().is_none_or(is_listed) && !is_listed(&env.denied)
+    };
+    let mut child = Child::start(&words, inherits, &env.custom, true).map_err(|error| format!("{shown:?}: {error}"))?;
     let reason = tokio::select! {
         biased;
         ended = child.wait() => return match ended {

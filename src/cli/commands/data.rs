@@ -108,8 +108,9 @@ async fn write_or_patch(
     if rest.is_empty() && !force {
         return Err(Failure::local("Must supply data or use -force"));
     }
-    let data = data::parse_kv(&context.runtime, &rest).await?;
     let path = clean_path(&path);
+    let data = data::parse_for_path(&context.runtime, &rest, &path).await;
+    let data = data.map_err(|failure| failure.context(data::PARSE_FAILED))?;
     let body = if force && rest.is_empty() { Value::Null } else { Value::Object(data) };
     let client = context.client().await?;
     let answer = context.write(&client, request(path.clone(), body)).await;

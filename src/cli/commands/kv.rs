@@ -299,13 +299,13 @@ async fn patch(context: &Context, patch: Patch) -> Outcome {
     let path = place.path("data");
     let cas = patch.cas.filter(|cas| *cas > 0);
     let answer = match patch.method.as_str() {
-        "rw" => read_then_write(context, &client, &path, data).await?,
+        "rw" => read_then_write(context, &client, &path, data, cas).await?,
         "" | "patch" => {
             let request = ApiRequest::merge_patch(path.clone(), v2_write_body(data.clone(), cas));
             match context.try_send(&client, request).await? {
                 // PATCH is not allowed, but reading and writing may be.
                 Err(error) if patch.method.is_empty() && matches!(error.status(), Some(403 | 405)) => {
-                    let answer = read_then_write(context, &client, &path, data).await?;
+                    let answer = read_then_write(context, &client, &path, data, cas).await?;
                     output::print_error(&format!(
                         "Data was written to {path} but we recommend that you add the \"patch\" capability to your ACL \
                          policy in order to use HTTP PATCH in the future."
@@ -326,8 +326,13 @@ async fn read_then_write(
     client: &Client,
     path: &str,
     changes: Map<String, Value>,
+    cas: Option<i64>,
 ) -> Result<Option<ApiSecret>, Failure> {
+    context.check_dry_run_of_all(client, &[ApiRequest::get(path), ApiRequest::put(path, Value::Null)])?;
     let (mut data, version) = read_version(context, client, ApiRequest::get(path)).await?;
+    if cas.is_some_and(|cas| cas != version) {
+        return Err(Failure::server(format!("check-and-set parameter did not match the current version of {path}")));
+    }
     for (key, value) in changes {
         match value {
             Value::Null => drop(data.remove(&key)),
@@ -369,7 +374,6 @@ async fn delete(context: &Context, delete: Delete) -> Outcome {
     let [path] = exact_args(delete.args)?;
     let client = context.client().await?;
     let place = KvPath::find(context, &client, &delete.mount, &path).await?;
-    place.check_deletion(&delete.mount)?;
     let path = place.path("data");
     let request = match delete.versions.is_empty() || !place.v2 {
         true => ApiRequest::delete(path.clone()),
@@ -389,9 +393,6 @@ async fn change_versions(context: &Context, args: VersionsArgs, what: &str) -> O
     }
     let client = context.client().await?;
     let place = KvPath::find(context, &client, &args.mount, &path).await?;
-    if what == "destroy" {
-        place.check_deletion(&args.mount)?;
-    }
     if !place.v2 {
         let (first, rest) = what.split_at(1);
         return Err(Failure::local(format!("{}{rest} not supported on KV Version 1", first.to_uppercase())));
@@ -444,6 +445,7 @@ async fn rollback(context: &Context, rollback: Rollback) -> Outcome {
         return Err(Failure::server("K/V engine mount must be version 2 for rollback support"));
     }
     let path = place.path("data");
+    context.check_dry_run_of_all(&client, &[ApiRequest::get(&path), ApiRequest::put(&path, Value::Null)])?;
     let (_, current) = read_existing(context, &client, ApiRequest::get(path.clone())).await?;
     let request = ApiRequest::get(path.clone()).query("version", version.to_string());
     let (old, _) = read_existing(context, &client, request).await?;

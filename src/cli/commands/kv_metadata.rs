@@ -81,13 +81,10 @@ pub async fn run(context: &Context, metadata: Metadata) -> Outcome {
     }
 }
 
-async fn resolve_metadata_path(context: &Context, key: KeyArgs, deletes: bool) -> Result<(Client, String), Failure> {
+async fn resolve_metadata_path(context: &Context, key: KeyArgs) -> Result<(Client, String), Failure> {
     let [path] = exact_args(key.args)?;
     let client = context.client().await?;
     let place = KvPath::find(context, &client, &key.mount, &path).await?;
-    if deletes {
-        place.check_deletion(&key.mount)?;
-    }
     if !place.v2 {
         return Err(Failure::local("Metadata not supported on KV Version 1"));
     }
@@ -95,7 +92,7 @@ async fn resolve_metadata_path(context: &Context, key: KeyArgs, deletes: bool) -
 }
 
 async fn get(context: &Context, key: KeyArgs) -> Outcome {
-    let (client, path) = resolve_metadata_path(context, key, false).await?;
+    let (client, path) = resolve_metadata_path(context, key).await?;
     let answer = context.send_optional(&client, ApiRequest::get(path.clone())).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error reading {path}")))?;
     let Some(secret) = answer else {
@@ -152,7 +149,7 @@ fn custom_metadata_json(settings: &Settings) -> Value {
 
 async fn put(context: &Context, args: PutArgs) -> Outcome {
     let body = settings_body(&args.settings);
-    let (client, path) = resolve_metadata_path(context, args.key, false).await?;
+    let (client, path) = resolve_metadata_path(context, args.key).await?;
     write_and_print(context, &client, ApiRequest::put(path, body.into())).await
 }
 
@@ -163,7 +160,7 @@ async fn patch(context: &Context, args: PatchArgs) -> Outcome {
         custom[key.as_str()] = Value::Null;
     }
     body.insert("custom_metadata".to_string(), custom);
-    let (client, path) = resolve_metadata_path(context, args.key, false).await?;
+    let (client, path) = resolve_metadata_path(context, args.key).await?;
     write_and_print(context, &client, ApiRequest::merge_patch(path, json!(body))).await
 }
 
@@ -175,7 +172,7 @@ async fn write_and_print(context: &Context, client: &Client, request: ApiRequest
 }
 
 async fn delete(context: &Context, key: KeyArgs) -> Outcome {
-    let (client, path) = resolve_metadata_path(context, key, true).await?;
+    let (client, path) = resolve_metadata_path(context, key).await?;
     let done = context.send(&client, ApiRequest::delete(path.clone())).await;
     done.map_err(|failure| failure.context(format!("Error deleting {path}")))?;
     output::print_line(&format!("Success! Data deleted (if it existed) at: {path}"));

@@ -23,17 +23,15 @@ impl KvPath {
         let (path, flag) = (clean_path(path), clean_path(&mount.mount));
         let by_flag = !flag.is_empty();
         let (mount, v2) = detect_mount(context, client, if by_flag { &flag } else { &path }).await?;
+        let mount = if by_flag && mount.is_empty() { format!("{flag}/") } else { mount };
+        // Vault's commands ignore a folder in `-mount`, and so change another secret.
+        if let Some(folder) = format!("{flag}/").strip_prefix(&mount).filter(|_| by_flag)
+            && !(folder.is_empty() || v2 && matches!(folder, "data/" | "metadata/"))
+        {
+            return Err(Failure::local(format!("-mount: {folder} is a folder; put it in front of the path")));
+        }
         let given = if by_flag && v2 { join_paths(&[&mount, &path]) } else { path };
         Ok(KvPath { mount, v2, input_path: given, by_flag })
-    }
-
-    /// The commands ignore a folder in `-mount`, as Vault's do. A deletion would then hit another secret.
-    pub(super) fn check_deletion(&self, mount: &MountFlag) -> Result<(), Failure> {
-        let flag = clean_path(&mount.mount) + "/";
-        match flag.strip_prefix(&self.mount).filter(|_| !flag.ends_with(&self.mount)) {
-            Some("data/" | "metadata/") | None => Ok(()),
-            Some(folder) => Err(Failure::local(format!("-mount: {folder} is a folder; put it in front of the path"))),
-        }
     }
 
     /// Returns the place of another path in the same mount.

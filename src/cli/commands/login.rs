@@ -86,9 +86,9 @@ async fn parse_arguments(context: &Context, method: &str, args: &[String]) -> Re
             let parsed = match args {
                 // The first of several arguments may be the token itself.
                 [first, rest @ ..] if method == "token" && !first.contains('=') => {
-                    data::parse(&context.runtime, rest).await
+                    data::parse_for_path(&context.runtime, rest, "auth/").await
                 }
-                args => data::parse(&context.runtime, args).await,
+                args => data::parse_for_path(&context.runtime, args, "auth/").await,
             };
             parsed.map_err(|failure| failure.context("Error parsing configuration"))
         }

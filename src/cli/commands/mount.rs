@@ -301,6 +301,7 @@ pub async fn move_mount(context: &Context, kind: MountKind, relocate: Move) -> O
         confirm_move_into_root(context, &client, &from, &to).await?;
     }
     let request = ApiRequest::post("sys/remount", json!({ "from": from, "to": to }));
+    context.check_dry_run_of_all(&client, &[request.clone(), ApiRequest::get("sys/remount/status/*")])?;
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error moving {what}")))?.unwrap_or_default();
     print_consequences(context, answer.warnings());

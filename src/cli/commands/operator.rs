@@ -52,6 +52,10 @@ pub(crate) enum OperatorCommand {
     Unseal(Unseal),
     /// Collect the nodes' journals after an outage.
     Incident(incident::Incident),
+    /// List the objects of a running server that this release treats more strictly.
+    UpgradeCheck(super::migrate::UpgradeCheck),
+    /// Check configuration files, but not the machine.
+    ValidateConfig(diagnose::ConfigFiles),
 }
 
 #[derive(Debug, clap::Args)]
@@ -125,6 +129,8 @@ pub(crate) async fn execute(context: &Context, operator: OperatorCommand) -> Out
         OperatorCommand::AuditOverride(args) => audit_override::run(context, *args).await,
         OperatorCommand::Bench(args) => bench::run(context, args).await,
         OperatorCommand::ChangeSeal(args) => change_seal(context, args).await,
+        OperatorCommand::UpgradeCheck(args) => super::migrate::check_upgrade(context, args).await,
+        OperatorCommand::ValidateConfig(files) => diagnose::validate_config(context, files).await,
         OperatorCommand::Diagnose(args) => diagnose::run(context, args).await,
         OperatorCommand::GenerateRoot(args) => generate_root::run(context, *args).await,
         OperatorCommand::Init(args) => init(context, *args).await,

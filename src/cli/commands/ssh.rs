@@ -124,12 +124,13 @@ async fn connect_with_certificate(context: &Context, ssh: &Ssh, user: &str) -> O
     let (public, private) = key_paths(context, ssh).await?;
     let unread = |error: io::Error| Failure::local(format!("failed to read public key {}: {error}", public.display()));
     let key = context.runtime.disk.read(&public).await.map_err(unread)?;
+    let key = holdfast_base::text::decode(&key).map_err(|error| unread(io::Error::other(error)))?;
     let client = context.client().await?;
     let path = format!("{}/sign/{}", clean_path(&ssh.mount_point), ssh.role);
     let permits = ["X11-forwarding", "agent-forwarding", "port-forwarding", "pty", "user-rc"];
     let permits = permits.map(|what| (format!("permit-{what}"), Value::from("")));
     let body = json!({
-        "public_key": holdfast_base::text::decode_lossy(&key),
+        "public_key": key,
         "valid_principals": ssh.valid_principals.as_deref().unwrap_or(user),
         "cert_type": "user",
     });

@@ -1,7 +1,6 @@
 //! Checks the listeners' certificates like a client.
 
 use x509_parser::extensions::GeneralName;
-use x509_parser::pem::Pem;
 use x509_parser::prelude::X509Certificate;
 
 use super::{Report, machine};
@@ -42,8 +41,9 @@ pub(super) async fn check_listeners(runtime: &Runtime, config: &Config, report: 
 
 /// Checks a chain of certificates in PEM, with the server's own first. `host` is the name that clients use.
 fn check_chain(pem: &[u8], file: &str, host: Option<&str>, now: i64, report: &mut Report) {
-    let blocks: Vec<Pem> = Pem::iter_from_buffer(pem).flatten().collect();
-    let certificates: Vec<X509Certificate<'_>> = blocks.iter().flat_map(|block| block.parse_x509()).collect();
+    let blocks = holdfast_base::text::pem::certificates(pem).unwrap_or_default();
+    let certificates: Vec<X509Certificate<'_>> =
+        blocks.iter().filter_map(|der| Some(x509_parser::parse_x509_certificate(der).ok()?.1)).collect();
     let Some(own) = certificates.first() else { return };
     let mut well = true;
     for certificate in &certificates {

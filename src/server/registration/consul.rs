@@ -116,7 +116,7 @@ impl Agent {
             Some(ConsulToken::File(file)) => {
                 let bytes = self.runtime.disk.read(file).await;
                 let bytes = bytes.map_err(|error| format!("{}: {error}", file.display()))?;
-                Some(text::decode_lossy(&bytes).into_owned())
+                Some(text::decode(&bytes).map_err(|error| format!("{}: {error}", file.display()))?.into_owned())
             }
         })
     }

@@ -83,7 +83,7 @@ impl Evaluator<'_> {
                 Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(String::new()),
                 _ => Err(std::io::Error::other("this is not a regular file")),
             },
-            size @ 1..=FILE_BYTES_MAX => holdfast_base::text::decode(&file.read_at(0, size as usize).await?)
+            size @ 1..=FILE_BYTES_MAX => holdfast_base::text::secret_value(&file.read_at(0, size as usize).await?)
                 .map(String::from)
                 .map_err(std::io::Error::other),
             _ => Err(std::io::Error::other(format!("the file is larger than {FILE_BYTES_MAX} bytes"))),

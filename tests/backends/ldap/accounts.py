@@ -52,6 +52,7 @@ class Directory(Service):
     rotate_root_path = "rotate-root"
     static_credentials_path = "static-cred"
     special_characters = "*(\\),+\"é ;"
+    broken_revocations = ({"deletion_ldif": f"dn: {NEW_ENTRY}\nchangetype: modify\nreplace: description\ndescription: gone\n-\n"},)
     # The lines of creation_ldif after the name of the entry.
     account_ldif: ClassVar[str]
     # The lock guards the session of the superuser.
@@ -147,7 +148,7 @@ class Directory(Service):
 
     def check_loans_with_lost_messages(self, harness: Harness) -> None:
         mount = harness.mount()
-        self.add_set(mount, 1)
+        self.add_set(mount, 30)
         mount.relay.released.set()
         mount.relay.reset()
         check_out(mount)
@@ -158,6 +159,8 @@ class Directory(Service):
             assert harness.accepts(lease.account), step
             wait_for("the check-in", lambda: attempt(lambda: mount.call("POST", "library/team/set/check-in")))
             assert not harness.accepts(lease.account), step
+        # The last answer was that of the change, which may have been delayed instead.
+        assert lease.account.username != f"lent-{mount.path}-0"
 
     def check_refusals_change_nothing(self, harness: Harness) -> None:
         mount = harness.mount()
@@ -171,6 +174,9 @@ class Directory(Service):
         assert attempt(lambda: mount.call("POST", "static-role/own", own)) is None
         assert harness.accepts(existing) and harness.accepts(mount.admin)
         mount.write(self.static_role("fixed", existing.username, 3600))
+        second = {"username": "another", "dn": entry_of(existing.username), "rotation_period": "1h"}
+        assert attempt(lambda: mount.call("POST", "static-role/second", second)) is None
+        assert harness.accepts(mount.static_account())
 
 
 SLAPD_CONFIG = f"""
@@ -217,6 +223,7 @@ class Openldap(Directory):
         mount = harness.mount()
         mistyped = {"deletion_ldif": "dn: cn={{.Username}},ou=typo\nchangetype: delete"}
         assert attempt(lambda: mount.call("POST", "role/app", mistyped)) is None
+        assert attempt(lambda: mount.call("POST", "role/app", {"creation_ldif": f"dn: {NEW_ENTRY}\n{self.account_ldif} \n"})) is None
         self.create_account(existing := Account(f"old-{mount.path}", FIRST_PASSWORD), mount.admin)
         creation = f"{membership_ldif('add')}\ndn: {NEW_ENTRY}\n{self.account_ldif}"
         mount.call("POST", "role/app", {"creation_ldif": creation, "username_template": existing.username})
@@ -248,6 +255,18 @@ class Openldap(Directory):
         rotate(0)
         for step in range(1, mount.relay.steps + 1):
             rotate(step)
+
+    def check_absence_at_another_server(self, harness: Harness) -> None:
+        """The second URL stands for a server that has not received the entry."""
+        mount = harness.mount()
+        lease = mount.lease()
+        self.delete_account(lease.account.username)
+        mount.call("POST", "config", self.address_fields(self.port))
+        attempt(lambda: mount.revoke(lease))
+        assert mount.count_leases() == 1
+        self.create_account(lease.account, mount.admin)
+        wait_for("the revocation", lambda: mount.count_leases() == 0)
+        assert not harness.accepts(lease.account)
 
     def check_entry_with_a_child(self, harness: Harness) -> None:
         mount = harness.mount()

@@ -55,7 +55,7 @@ fn a_file_follows_its_secret() {
     );
     let mut agent = Agent::start(&folder, &config);
     let made = folder.join("made/deeper/app.conf");
-    wait_for(&folder.join("seen"), "user=app\r\n");
+    wait_for(&folder.join("seen"), "\u{feff}user=app\r\n");
     wait_for(&folder.join("runs"), "ran\n");
     assert_eq!(std::fs::read_to_string(folder.join("password")).expect("a file"), "one");
     assert_eq!(std::fs::metadata(&made).expect("a file").permissions().mode() & 0o777, 0o640);
@@ -65,8 +65,8 @@ fn a_file_follows_its_secret() {
     wait_for(&folder.join("runs"), "ran\nran\n");
     assert_eq!(std::fs::read_to_string(folder.join("password")).expect("a file"), "two");
     put(&cluster, "other", "two");
-    wait_for(&folder.join("seen"), "user=app\r\nuser=other\r\n");
-    assert_eq!(std::fs::read_to_string(made.with_extension("conf.bak")).expect("a backup"), "user=app\r\n");
+    wait_for(&folder.join("seen"), "\u{feff}user=app\r\n\u{feff}user=other\r\n");
+    assert_eq!(std::fs::read_to_string(made.with_extension("conf.bak")).expect("a backup"), "\u{feff}user=app\r\n");
     assert_eq!(std::fs::read_to_string(folder.join("runs")).expect("a file"), "ran\nran\n");
 
     std::fs::remove_file(folder.join("password")).expect("a file");
@@ -127,6 +127,84 @@ fn a_certificate_outlives_the_agent() {
     assert_eq!(made(), first, "a valid certificate is kept");
     std::fs::remove_file(folder.join("web.pem")).expect("a file");
     assert_ne!(made(), first);
+}
+
+#[test]
+fn a_restart_keeps_a_certificate_only_for_the_same_request_and_with_its_ca() {
+    let cluster = Cluster::start_ready(1);
+    let post = |path: &str, body| cluster.active().http("POST", path, &cluster.root, &body).ok();
+    for mount in ["pki", "other"] {
+        post(&format!("sys/mounts/{mount}"), json!({ "type": "pki" }));
+        post(
+            &format!("{mount}/root/generate/internal"),
+            json!({ "common_name": "root", "ttl": "700h", "key_type": "ec" }),
+        );
+        post(&format!("{mount}/roles/web"), json!({ "allow_any_name": true, "max_ttl": "72h", "key_type": "ec" }));
+    }
+    let folder = cluster.folder.path().join("agent");
+    let render = |requests: &[(&str, &str)]| {
+        let part = |(mount, more): &(&str, &str)| {
+            let request = format!(r#"pkiCert "{mount}/issue/web" "common_name=a.example" "{more}""#);
+            format!(
+                r#"{{{{ with {request} }}}}{{{{ .Key }}}}{{{{ .Cert }}}}{{{{ .CA | writeToFile "ca" "" "" "0644" }}}}{{{{ end }}}}"#
+            )
+        };
+        let stanza = stanza("web.pem", &requests.iter().map(part).collect::<String>());
+        let config = config_for_root(&cluster, &folder, &format!("{stanza}exit_after_auth = true"));
+        assert_eq!(Agent::start(&folder, &config).wait_for_exit(), Some(0));
+        ["web.pem", "ca"].map(|name| std::fs::read_to_string(folder.join(name)).expect("a file"))
+    };
+    let first = render(&[("pki", "ttl=24h")]);
+    assert!(first[1].contains("BEGIN CERTIFICATE"));
+    assert_eq!(render(&[("pki", "ttl=24h")]), first);
+    let renamed = render(&[("pki", "alt_names=b.example")]);
+    assert_ne!(renamed[0], first[0]);
+    assert_ne!(render(&[("other", "alt_names=b.example")])[0], renamed[0]);
+    for _ in 0..2 {
+        let blocks = pem::parse_many(&render(&[("pki", ""), ("other", "")])[0]).expect("PEM");
+        assert_ne!(blocks[1], blocks[3], "each mount has its own certificate");
+    }
+}
+
+#[test]
+fn files_are_as_private_as_the_umask_and_the_settings_say() {
+    let cluster = Cluster::start_ready(1);
+    let folder = cluster.folder.path().join("agent");
+    let modes = |umask: &str, variables: &[(&str, &str)], stanzas: &str, files: &[&str]| {
+        let config = config_for_root(&cluster, &folder, &format!("{stanzas}\nexit_after_auth = true"));
+        assert_eq!(Agent::start_with_umask(&folder, &config, variables, umask).wait_for_exit(), Some(0));
+        let mode = |name: &&str| std::fs::metadata(folder.join(name)).expect("a file").mode() & 0o777;
+        files.iter().map(mode).collect::<Vec<_>>()
+    };
+    assert_eq!(modes("022", &[], &stanza("a/out", "x"), &["a", "a/out"]), [0o755, 0o640]);
+    assert_eq!(modes("077", &[], &stanza("b/c/out", "x"), &["b", "b/c", "b/c/out"]), [0o700, 0o700, 0o600]);
+    assert_eq!(modes("022", &[("HOLDFAST_TEMPLATE_PERMS", "0644")], &stanza("pod", "x"), &["pod"]), [0o644]);
+    for mode in [0o644, 0o600] {
+        let contents = format!(r#"{{{{ "x" | writeToFile "key" "" "" "{mode:04o}" }}}}"#);
+        let stanza = stanza("same", &contents).replacen('\n', &format!("\n perms = \"{mode:04o}\"\n"), 1);
+        assert_eq!(modes("022", &[], &stanza, &["same", "key"]), [mode; 2], "the texts are unchanged");
+    }
+}
+
+#[test]
+fn a_template_keeps_its_bytes_its_command_gets_its_own_environment_and_an_absent_key_keeps_the_file() {
+    let cluster = Cluster::start_ready(1);
+    put(&cluster, "app", "one");
+    let folder = cluster.folder.path().join("agent");
+    let stanzas = "template_config { exit_on_retry_failure = true }\nexit_after_auth = true\n\
+         template {\n source = \"source\"\n destination = \"out\"\n exec {\n command = \"env > seen\"\n \
+         env {\n denylist = [\"CLOUD_*\"]\n custom = [\"OWN=a=b\"]\n }\n }\n}";
+    let config = config_for_root(&cluster, &folder, stanzas);
+    let render = |key: &str| {
+        let action = format!("={{{{ (secret \"secret/app\").Data.data.{key} }}}}");
+        std::fs::write(folder.join("source"), [b"caf\xe9", action.as_bytes()].concat()).expect("a file");
+        let code = Agent::start_with(&folder, &config, &[("CLOUD_KEY", "x"), ("OTHER", "y")]).wait_for_exit();
+        (code, std::fs::read(folder.join("out")).expect("a file"))
+    };
+    assert_eq!(render("password"), (Some(0), b"caf\xe9=one".to_vec()));
+    let seen = std::fs::read_to_string(folder.join("seen")).expect("a file");
+    assert!(seen.contains("OWN=a=b") && seen.contains("OTHER=y") && !seen.contains("CLOUD_KEY"), "{seen}");
+    assert_eq!(render("passwort"), (Some(1), b"caf\xe9=one".to_vec()));
 }
 
 /// The test's own server creates leases that end soon.

@@ -125,8 +125,6 @@ fn the_role_of_the_stanza_is_assumed() {
         ("kms", &WEB_IDENTITY[..], "ASIA-web", Some("kms")),
         ("kms", &MACHINE, "ASIA-role-of-ASIA-machine", Some("kms")),
         ("kms", &CONTAINER, "ASIA-role-of-ASIA-container", Some("kms")),
-        // These stanzas worked with the releases, which did not use their role.
-        ("forbidden", &WEB_IDENTITY, "ASIA-web", Some("web")),
         ("forbidden", &MACHINE, "ASIA-machine", None),
         ("kms", &KEYS, "AKIA-env", None),
     ] {
@@ -168,31 +166,37 @@ fn a_role_may_have_a_process_as_its_source() {
     }
 }
 
-/// AWS's crates refuse these settings, which worked with the releases.
 #[test]
-fn loose_files_and_empty_variables_still_work() {
-    let indented = "  [profile app]\n  aws_access_key_id = AKIA-app\n  aws_secret_access_key = secret-of-AKIA-app\n";
-    let files = [(".aws/credentials", indented), ("agent-token", "container-token\n")];
-    for (key, variables) in [
-        ("AKIA-app", &[("AWS_PROFILE", "app")][..]),
-        ("ASIA-container", &[CONTAINER[0], ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "agent-token")]),
-        ("ASIA-container", &[CONTAINER[0], CONTAINER[1], ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "")]),
-        ("ASIA-container", &[CONTAINER[0], CONTAINER[1], ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "")]),
+fn diagnose_names_each_file_that_would_keep_the_node_sealed() {
+    let keys = "[profile app]\naws_access_key_id = AKIA-app\naws_secret_access_key = secret-of-AKIA-app\n";
+    let profile = [("AWS_PROFILE", "app")];
+    for (file, text, variables) in [
+        (".aws/credentials", keys, &profile[..]),
+        (".aws/credentials", &format!("  {keys}"), &profile),
+        (
+            "agent-token",
+            "container-token\n",
+            &[CONTAINER[0], ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "agent-token")],
+        ),
     ] {
-        let machine = Machine::open(KEY, variables, &files);
-        assert_eq!(machine.aws.seen("kms", |signed| &signed.key), [key], "{variables:?}");
+        let machine = Machine::start(KEY, variables, &[(file, text)]);
+        let node = machine.node();
+        let mut command = std::process::Command::new(crate::support::tested_program());
+        command.env_clear().envs(crate::support::NO_METADATA).env("HOME", &node.folder).current_dir(&node.folder);
+        command.envs(node.environment.iter().map(|(name, value)| (name, value)));
+        let done = command.args(["operator", "diagnose", "-config"]).arg(node.config_path()).output().expect("it runs");
+        let output = String::from_utf8_lossy(&done.stdout);
+        let line = output.lines().find(|line| line.starts_with("[ failure ] seal")).unwrap_or_default();
+        assert!(line.contains(file) && !line.contains("secret-of") && !line.contains("container-token"), "{output}");
     }
 }
 
-/// The releases did not read `~/.aws/config`.
 #[test]
 fn an_unusable_default_profile_does_not_hide_other_credentials() {
     let broken = (".aws/config", "[default]\nmistake\n");
-    for (key, files) in
-        [("ASIA-machine", &[SSO][..]), ("ASIA-machine", &[broken]), ("AKIA-default", &[broken, PROFILES])]
-    {
-        let machine = Machine::open(KEY, &MACHINE, files);
-        assert_eq!(machine.aws.seen("kms", |signed| &signed.key), [key]);
+    for file in [SSO, broken] {
+        let machine = Machine::open(KEY, &MACHINE, &[file]);
+        assert_eq!(machine.aws.seen("kms", |signed| &signed.key), ["ASIA-machine"]);
     }
 }
 

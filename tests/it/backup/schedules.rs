@@ -33,7 +33,7 @@ fn count_snapshots(directory: &Path) -> usize {
 fn a_lowered_limit_keeps_the_earlier_backups_until_an_adoption() {
     let cluster = Cluster::start_ready(1);
     let post = |path: &str, body: Value| cluster.active().http("POST", path, &cluster.root, &body);
-    let limits = [("retain", 1), ("local_max_space", 100_000), ("retain_days", 1)];
+    let limits = [("retain", 1), ("local_max_space", 100_000), ("retain_days", 1), ("again", 100_000)];
     assert!(cluster.put(0, "app", &"x".repeat(50_000)));
     for (name, _) in limits {
         let directory = cluster.folder.path().join(name);
@@ -45,12 +45,19 @@ fn a_lowered_limit_keeps_the_earlier_backups_until_an_adoption() {
     };
     for (name, value) in limits {
         wait_for(name, |count| count >= 3);
+        if name == "again" {
+            let (path, directory) = (format!("{CONFIG}-{name}"), cluster.folder.path().join(name));
+            cluster.active().http("DELETE", &path, &cluster.root, &json!({})).ok();
+            let body = json!({ "interval": "1s", "retain": 30, "storage_type": "local", "path_prefix": directory, "local_max_space": value });
+            post(&path, body).ok();
+            continue;
+        }
         assert_contains_all(
             &post(&format!("{CONFIG}-{name}"), json!({ name: value })).text(),
             &["stay for seven days"],
         );
     }
-    for (name, _) in &limits[..2] {
+    for (name, _) in [limits[0], limits[1], limits[3]] {
         let (path, mut urls) = (format!("{CONFIG}-{name}"), std::collections::BTreeSet::new());
         poll_until("two further snapshots", 60, || {
             let status = cluster.active().get(&path.replace("/config/", "/status/"), &cluster.root).json();

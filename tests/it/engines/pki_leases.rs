@@ -22,6 +22,12 @@ async fn a_certificate_is_revoked_with_its_lease() {
         let shown = node.call(Read, &format!("pki/cert/{serial}"), &node.root, json!({})).await.expect("a certificate");
         shown.data.expect("data")["revocation_time"].as_i64().expect("a moment") > 0
     };
+    node.write("sys/namespaces/team", json!({})).await;
+    let refused = node.call(Update, "sys/remount", &node.root, json!({"from": "pki", "to": "team/pki"})).await;
+    assert!(refused.expect_err("a refusal").to_string().contains("would revoke"));
+    for (from, to) in [("pki", "ca"), ("ca", "pki")] {
+        node.write("sys/remount", json!({"from": from, "to": to})).await;
+    }
     node.write("sys/leases/revoke", json!({"lease_id": leases[0].0})).await;
     assert!(revoked(&leases[0].1).await && !revoked(&leases[1].1).await);
     let left = node.write("sys/leases/lookup", json!({"lease_id": leases[1].0})).await;

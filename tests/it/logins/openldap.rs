@@ -313,3 +313,26 @@ async fn the_server_rotates_its_own_password() {
     assert!(rotate().await.unwrap_err().to_string().contains("refuses the new password"));
     begin().await.expect("the old password still works");
 }
+
+#[tokio::test]
+async fn an_entity_stays_with_its_entry_and_a_namesake_does_not_get_it() {
+    needs!("slapd");
+    let directory = Directory::start();
+    let node = node_for(&directory).await;
+    node.write("auth/ldap/config", json!({ "userattr": "sn", "userfilter": "(uid={{.Username}})" })).await;
+    let begin =
+        async |name: &str| log_in(&node, &format!("auth/ldap/login/{name}"), json!({ "password": "sesame" })).await;
+    let rename = |user: &str, name: &str| {
+        let script = format!(
+            "printf 'dn: uid={user},ou=people,dc=shop\\nchangetype: modify\\nreplace: sn\\nsn: {name}\\n' | \
+             ldapmodify -x -H {} -D cn=admin,dc=shop -w sesame",
+            directory.url()
+        );
+        assert!(Command::new("sh").args(["-c", &script]).output().expect("it runs").status.success());
+    };
+    let ann = begin("ann").await.unwrap().entity_id;
+    rename("carl", "Lee");
+    assert!(begin("carl").await.unwrap_err().contains("another LDAP entry"));
+    rename("Ann", "Kim");
+    assert_eq!(begin("ann").await.unwrap().entity_id, ann);
+}

@@ -4,9 +4,11 @@
 pub mod alias_case;
 mod deny_bypass;
 mod dropped_restrictions;
+mod ended_access;
 mod expansion_budgets;
 mod file_modes;
 mod identity_changes;
+mod ignored_input;
 mod join_abuse;
 mod lifted_restrictions;
 mod marked_secrets;

@@ -23,10 +23,15 @@ impl Agent {
 
     /// Does the same with these environment variables.
     pub fn start_with(folder: &Path, config: &str, variables: &[(&str, &str)]) -> Agent {
+        Agent::start_with_umask(folder, config, variables, "022")
+    }
+
+    pub fn start_with_umask(folder: &Path, config: &str, variables: &[(&str, &str)], umask: &str) -> Agent {
         std::fs::create_dir_all(folder).expect("a folder");
         std::fs::write(folder.join("agent.hcl"), config).expect("a file");
         let output = File::options().create(true).append(true).open(folder.join("output")).expect("a file");
-        let mut command = Command::new(super::tested_program());
+        let mut command = Command::new("/bin/sh");
+        command.arg("-c").arg(format!("umask {umask}; exec \"$0\" \"$@\"")).arg(super::tested_program());
         command
             .env_clear()
             .envs(super::NO_METADATA)

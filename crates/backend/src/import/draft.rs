@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::fields::{ROOT_ROTATION, unsupported_field};
+use super::kinds::Kind;
 use super::{Import, ImportError, ImportResult, Object};
 use crate::logical::no_effect;
 use crate::logical::route::FieldKind;
@@ -88,6 +89,14 @@ impl Import<'_> {
             Effect::Answer(_) => {
                 let warnings = no_effect::warnings(endpoint.fields, &request);
                 changed.warnings.extend(warnings.map(|warning| (path.to_string(), warning)));
+                let is_of = |kind: &&Kind| {
+                    path.strip_prefix(kind.path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+                };
+                for kind in backend.describe().migrated_objects.iter().filter(is_of) {
+                    changed
+                        .warnings
+                        .extend(kind.caveats_of(&request.data).map(|advice| (kind.path.into(), advice.into())));
+                }
                 *draft = changed;
                 Ok(())
             }

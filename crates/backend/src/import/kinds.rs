@@ -1,6 +1,8 @@
 //! The kinds of objects that a mount has in the API. `migrate from-server` and `migrate compare` read only these paths,
 //! so they never read one with an effect, such as `creds/`, `code/` or `backup/`.
 
+use serde_json::{Map, Value};
+
 /// One kind of object. Its paths are relative to the mount.
 #[derive(Debug)]
 pub struct Kind {
@@ -26,6 +28,26 @@ pub struct Kind {
     pub optional: &'static [&'static str],
     /// Values that mean the same as a missing field.
     pub defaults: &'static [(&'static str, &'static str)],
+    pub caveats: &'static [Caveat],
+}
+
+/// A way in which this server is stricter with an object than Vault and Holdfast 0.5.0 are.
+#[derive(Debug)]
+pub struct Caveat {
+    /// Gets the object's fields, with the names of the API.
+    pub applies: fn(&Map<String, Value>) -> bool,
+    pub advice: &'static str,
+}
+
+impl Kind {
+    pub fn caveats_of(&self, data: &Map<String, Value>) -> impl Iterator<Item = &'static str> {
+        self.caveats.iter().filter(|caveat| (caveat.applies)(data)).map(|caveat| caveat.advice)
+    }
+}
+
+/// Returns a text field of an object; empty if it is missing.
+pub fn text<'a>(data: &'a Map<String, Value>, field: &str) -> &'a str {
+    data.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// How the objects of a kind are found.
@@ -126,6 +148,7 @@ pub const fn single(path: &'static str) -> Kind {
         derived: &[],
         optional: &[],
         defaults: &[],
+        caveats: &[],
     }
 }
 

@@ -9,6 +9,9 @@ use super::{ImportError, ImportResult};
 /// Findings that a report lists. It only counts further ones, so that its memory has a bound.
 const FINDINGS_MAX: usize = 100_000;
 
+/// A finding is dropped if it equals one of this many before it.
+const REPEATS_WINDOW: usize = 16;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
     /// Numbers of imported objects, by the path of their mount and by their kind.
@@ -63,6 +66,8 @@ impl Report {
 
     fn add(&mut self, finding: Finding) {
         match self.findings.len() < FINDINGS_MAX {
+            // The objects of a folder share their caveats.
+            _ if self.findings.iter().rev().take(REPEATS_WINDOW).any(|known| *known == finding) => {}
             true => self.findings.push(finding),
             false => self.unlisted_findings += 1,
         }

@@ -59,6 +59,9 @@ impl EndpointContract {
         if self.field("*").is_some() {
             return Ok(Cow::Borrowed(request));
         }
+        if let Some(trimmed) = self.trim_ids(request)? {
+            return self.filter_request(&trimmed).map(|filtered| Cow::Owned(filtered.into_owned()));
+        }
         let mut has_others = false;
         for (name, value) in &request.data {
             match self.field(name) {
@@ -90,6 +93,23 @@ impl EndpointContract {
         }
         let declared = request.data.iter().filter(|(name, _)| self.declares_field(name));
         Ok(Cow::Owned(request.with_data(declared.map(|(name, value)| (name.clone(), value.clone())).collect())))
+    }
+
+    /// Returns `None` if no id has blank space around it.
+    fn trim_ids(self, request: &Request) -> Result<Option<Request>> {
+        let mut data = None;
+        for field in self.fields.iter().filter(|field| field.is_trimmed) {
+            // Policies have seen the path as it is.
+            let is_padded =
+                || request.path.trim_end_matches('/').ends_with(char::is_whitespace) || request.path.contains("/ ");
+            if self.is_parameter(field.name) && is_padded() {
+                return Err(Error::field(field.name, "has blank space at its start or end: remove it"));
+            }
+            if let Some(id) = request.data.get(field.name).and_then(|given| field.trim(given)) {
+                data.get_or_insert_with(|| request.data.clone()).insert(field.name.into(), id);
+            }
+        }
+        Ok(data.map(|data| request.with_data(data)))
     }
 
     /// # Errors

@@ -36,6 +36,18 @@ impl Field {
         if is_missing { Err(self.missing_error()) } else { Ok(()) }
     }
 
+    /// Returns the value without its blank space, if [`Field::trimmed`] changes it.
+    pub(crate) fn trim(&self, given: &Value) -> Option<Value> {
+        match given {
+            _ if !self.is_trimmed => None,
+            Value::String(text) => Some(text.trim()).filter(|id| id.len() < text.len()).map(Value::from),
+            Value::Array(items) if items.iter().any(|item| self.trim(item).is_some()) => {
+                Some(items.iter().map(|item| self.trim(item).unwrap_or_else(|| item.clone())).collect())
+            }
+            _ => None,
+        }
+    }
+
     pub fn missing_error(&self) -> Error {
         self.missing.map_or_else(|| missing_error(self.name), Error::invalid)
     }

@@ -168,6 +168,8 @@ pub struct Field {
     pub takes_any_case: bool,
     /// Whether upper and lower case are the same in the parameter of the path that has this name.
     pub ignores_case: bool,
+    /// See [`Field::trimmed`].
+    pub is_trimmed: bool,
     /// Whether the field carries the user's data, so that the limit of its kind does not apply.
     pub user_data: bool,
     /// `Some` for a field of Vault that is not supported, with Vault's default. A write may only leave the field empty
@@ -292,6 +294,7 @@ impl Field {
             takes_any_case: false,
             is_checked_by_function: false,
             ignores_case: false,
+            is_trimmed: false,
             user_data: false,
             unsupported: None,
             no_effect: None,
@@ -343,6 +346,13 @@ impl Field {
     /// Marks a parameter of the path that the function reads in lower case. Policies then ignore its case too.
     pub const fn ignores_case(mut self) -> Field {
         self.ignores_case = true;
+        self
+    }
+
+    /// Marks the id of a credential or a lease, or a list of ids. The function and the policies get it without the blank space
+    /// that a file leaves around it: otherwise a revocation would find nothing, and succeed. In a path, such space is refused.
+    pub const fn trimmed(mut self) -> Field {
+        self.is_trimmed = true;
         self
     }
 

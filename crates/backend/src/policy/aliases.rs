@@ -1,11 +1,13 @@
-//! Paths that reach the object of another path, their *primary path*. A `deny` on the primary path holds for them too.
+//! Paths that reach the object of another path, their *primary path*. A `deny` or a limit on parameters there holds for
+//! them too.
 //!
 //! This file has the aliases of the server's own mounts. Each backend lists its own beside its rows.
 
-use super::acl::Acl;
+use super::acl::{Acl, AclRequest};
 use super::capability::Capability;
 use super::explanation::{MergedRule, restricts};
 use super::path::lowercase_segments;
+use crate::logical::route::Field;
 use crate::logical::{Operation, pattern};
 
 /// A path with one of its primary paths. Both are [patterns](pattern), relative to their mount.
@@ -109,7 +111,11 @@ impl PathAlias {
         }
         let values = pattern::match_params(self.path, true, rest)?;
         let depth = |path: &str| path.matches('/').count();
-        let mut primary = PrimaryPath { alias: self, path: mount.to_string(), caseless: Vec::new() };
+        let mut primary =
+            PrimaryPath { alias: self, path: mount.to_string(), caseless: Vec::new(), options: Vec::new() };
+        let options = pattern::param_names(self.path).zip(&values);
+        let options = options.filter(|(name, _)| !pattern::param_names(self.primary).any(|shared| shared == *name));
+        primary.options = options.map(|(name, value)| (name, (*value).to_string())).collect();
         for part in self.primary.split('/') {
             let parameters = self.path.split('/').enumerate().filter(|(_, own)| own.starts_with('{'));
             match parameters.zip(&values).find(|((_, own), _)| *own == part) {
@@ -137,6 +143,8 @@ pub struct PrimaryPath {
     pub path: String,
     /// Positions of the segments whose case the endpoint ignores.
     pub caseless: Vec<usize>,
+    /// The parameters that only the alias has in its path. At the primary path they are fields.
+    options: Vec<(&'static str, String)>,
 }
 
 /// The aliases of one mount. The default has none.
@@ -226,6 +234,29 @@ pub(super) fn find_primary_restriction(
         };
         let is_limited = rule.parameters.as_deref().is_some_and(|limits| restricts(limits, operation));
         (is_limited || !is_granted).then_some(rule)
+    })
+}
+
+/// Returns the rule whose limits on parameters would refuse the same request at its primary path.
+pub(super) fn find_primary_limit(
+    acl: &Acl,
+    aliases: MountAliases,
+    request: &AclRequest<'_>,
+    fields: &[Field],
+    caseless: &[usize],
+) -> Option<MergedRule> {
+    let AclRequest { operation, path, .. } = *request;
+    aliases.primary_paths(path, caseless).filter(|_| !acl.is_root() && !operation.lists()).find_map(|primary| {
+        let (rules, other) = acl.ignoring_case(&primary.path, &primary.caseless);
+        let rule = rules.merged_rule(&other, operation)?;
+        let limits = rule.parameters.as_deref()?;
+        // As for a `deny`: see `find_denial` and `PathAlias::is_narrower`.
+        let is_exempt = rules.rule_matches(&other, operation, &lowercase_segments(path, caseless))
+            || primary.alias.is_narrower && !acl.rule_matches(path, operation, &primary.path);
+        let mut data = request.data.clone();
+        let options = primary.options.iter().filter(|(name, _)| limits.names(name));
+        data.extend(options.map(|(name, value)| (name.to_string(), value.as_str().into())));
+        (!is_exempt && !limits.permit_fields(operation, &data, request.wrap_ttl, fields)).then_some(rule)
     })
 }
 

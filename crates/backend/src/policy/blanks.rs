@@ -14,6 +14,21 @@ use crate::logical::{Error, Operation, Request, Result};
 /// others with one.
 const RESTRICTING_OBJECTS: &[&str] = &["allowed_user_key_lengths", "bound_claims", "default_critical_options"];
 
+/// The single values that grant something, beside the flags `allow_*`.
+const GRANTS: &[&str] = &[
+    "allowed_users",
+    "anonymous_group_search",
+    "default_role",
+    "default_user",
+    "deletion_allowed",
+    "disable_binding",
+    "disable_check_in_enforcement",
+    "insecure_tls",
+    "ocsp_fail_open",
+    "orphan",
+    "tls_skip_verify",
+];
+
 /// Replaces each blank value by the value that it stands for. Returns the warnings for the response.
 ///
 /// # Errors
@@ -56,14 +71,18 @@ pub(super) fn meaning_of_blank(field: &Field, given: &Value, fields: &[Field]) -
         // A list whose default is `*` cannot be empty.
         FieldKind::List if given.is_null() && field.default != Some("*") => Some(Value::Array(Vec::new())),
         FieldKind::Map if given.is_null() => Some(Value::Object(Map::new())),
-        FieldKind::Flag if given == "" || given.is_null() && allows_by_default(field) => Some(Value::Bool(false)),
+        FieldKind::Flag if given == "" || given.is_null() && grants(field) => Some(Value::Bool(false)),
+        FieldKind::Text if given.is_null() && grants(field) && field.default.is_none() => Some("".into()),
         FieldKind::Integer | FieldKind::Duration if given == "" && is_reset_by_blank(field, fields) => Some(0.into()),
-        _ => None,
+        _ => field.trim(given),
     }
 }
 
-fn allows_by_default(field: &Field) -> bool {
-    field.name.starts_with("allow_") && field.default == Some("true")
+/// Vault reads `null` as false or empty. That holds here for a value that grants something, so that `null` takes the grant
+/// back, but never lifts a restriction.
+fn grants(field: &Field) -> bool {
+    // The permission to back a key up cannot be taken back.
+    field.name.starts_with("allow_") && field.name != "allow_plaintext_backup" || GRANTS.contains(&field.name)
 }
 
 /// Vault reads every empty number as 0, which lifts most limits. Here, an empty number counts as not given, except in the

@@ -3,7 +3,7 @@
 //! [`Acl::decide_recovery`].
 
 use super::acl::{Acl, AclRequest, Verdict};
-use super::aliases::{MountAliases, find_primary_denial, find_primary_restriction};
+use super::aliases::{MountAliases, find_primary_denial, find_primary_limit, find_primary_restriction};
 use super::capability::Capability;
 use super::explanation::MergedRule;
 use crate::logical::Operation;
@@ -87,7 +87,7 @@ impl Acl {
             // The answer contains only objects that the caller's policies allow.
             AccessRule::AnyToken | AccessRule::Open => true,
         };
-        Verdict { allowed: allowed && self.primary_denial(request, terms, aliases).is_none(), ..verdict }
+        Verdict { allowed: allowed && self.primary_denial(request, terms, fields, aliases).is_none(), ..verdict }
     }
 
     /// Decides about a recovery from a loaded snapshot: an update that needs the capability `recover` instead.
@@ -107,13 +107,14 @@ impl Acl {
         let sudo = verdict.sudo && bare.sudo;
         let allowed =
             verdict.allowed && bare.allowed && (sudo || terms.for_recovery(needs_sudo).access != AccessRule::Sudo);
-        Verdict { allowed: allowed && self.primary_denial(request, terms, aliases).is_none(), sudo, ..verdict }
+        Verdict { allowed: allowed && self.primary_denial(request, terms, &[], aliases).is_none(), sudo, ..verdict }
     }
 
     pub(super) fn primary_denial(
         &self,
         request: &AclRequest<'_>,
         terms: &EndpointTerms<'_>,
+        fields: &[Field],
         aliases: MountAliases,
     ) -> Option<MergedRule> {
         if aliases.table.is_empty() || terms.access == AccessRule::Open {
@@ -121,5 +122,6 @@ impl Acl {
         }
         find_primary_denial(self, aliases, request.operation, request.path, terms.caseless)
             .or_else(|| find_primary_restriction(self, aliases, request.operation, request.path, terms.caseless))
+            .or_else(|| find_primary_limit(self, aliases, request, fields, terms.caseless))
     }
 }

@@ -136,7 +136,7 @@ impl Acl {
         aliases: MountAliases,
     ) -> Explanation {
         let plain = |reason, rule| Explanation { allowed: verdict.allowed, reason, rule, is_conditional: false };
-        if let Some(rule) = self.primary_denial(request, terms, aliases) {
+        if let Some(rule) = self.primary_denial(request, terms, fields, aliases) {
             return plain(Reason::Denied, Some(rule));
         }
         let needed = match (terms.access, needed) {

@@ -33,6 +33,11 @@ pub struct Parameters {
 }
 
 impl Parameters {
+    /// Returns whether a limit has the name of this parameter.
+    pub(super) fn names(&self, name: &str) -> bool {
+        self.allowed.contains_key(name) || self.denied.contains_key(name) || self.required.iter().any(|it| it == name)
+    }
+
     pub fn is_empty(&self) -> bool {
         *self == Parameters::default()
     }

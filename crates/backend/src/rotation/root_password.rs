@@ -117,6 +117,9 @@ pub struct RootRotation {
     password: String,
     /// The address of the service when the rotation began.
     url: String,
+    /// Whether an earlier intent has the same password, and may have sent it.
+    #[serde(default)]
+    is_continued: bool,
 }
 
 impl RootRotation {
@@ -129,13 +132,13 @@ impl RootRotation {
     ) -> Result<RootRotation> {
         let url = account.url().to_string();
         if let Some(password) = root.next {
-            return Ok(RootRotation { password, url });
+            return Ok(RootRotation { password, url, is_continued: true });
         }
         let password = account.generate_password(call).await?;
         for write in account.password_writes(name, &RootPassword { next: Some(password.clone()), ..root }) {
             call.txn.put(&write.key, &write.value.unwrap_or_default());
         }
-        Ok(RootRotation { password, url })
+        Ok(RootRotation { password, url, is_continued: false })
     }
 }
 
@@ -155,7 +158,10 @@ pub async fn execute<A: RootAccount>(
     rotation: Option<RootRotation>,
 ) -> Result<ExternalResult> {
     let changed = set_next_password::<A>(outside, name, rotation.as_ref()).await;
-    if let (Err(Error::Invalid(_)), Some(rotation)) = (&changed, rotation) {
+    let is_unsent = |rotation: &RootRotation| {
+        matches!(changed, Err(Error::Unavailable(_))) && A::RETRIES_UNSENT_CHANGE && !rotation.is_continued
+    };
+    if let Some(rotation) = rotation.filter(|it| matches!(changed, Err(Error::Invalid(_))) || is_unsent(it)) {
         outside.kept.put(&refused_note(name), Arc::new(rotation.password));
     }
     let writes = changed.map(|changed| changed.map(|(account, root)| account.password_writes(name, &root)));
@@ -187,14 +193,16 @@ pub async fn resume<A: RootAccount>(
             }
             Some(root)
         }
-        // Endless failed logins could lock the user. The next password stays stored, because the service may have it.
+        // Endless failed logins could lock the user. The service may have the password of this rotation, so it stays
+        // among the unconfirmed ones. The next rotation must not reuse it.
         Err(error @ Error::Unavailable(_)) if rejects_all_passwords(&account, outside, name).await? => {
             tracing::warn!(
                 connection = name,
                 %error,
                 "could not rotate the root password, and will not retry: write a password that works"
             );
-            None
+            let root = A::load_password(outside.data, name).await?;
+            rotation.filter(|own| own.url == account.url()).map(|_| RootPassword { next: None, ..root })
         }
         changed => changed?.map(|(_, root)| root),
     };
@@ -202,7 +210,7 @@ pub async fn resume<A: RootAccount>(
     plant!("unconfirmed-password-forgotten", return Ok(to_writes(changed)));
     let stored = A::load_password(outside.data, name).await?;
     let mut root = changed.unwrap_or_else(|| stored.clone());
-    if let Some(RootRotation { password, url }) = rotation
+    if let Some(RootRotation { password, url, .. }) = rotation
         && refused.as_deref() != Some(password)
         && url == account.url()
     {
@@ -244,7 +252,7 @@ async fn set_next_password<A: RootAccount>(
     Ok(Some((account, root.rotated_to::<A>(next, outside.now))))
 }
 
-/// Returns the name, in the mount's memory, of the root password that the service has just refused.
+/// Returns the name, in the mount's memory, of the root password that the service has just refused, or has not received.
 fn refused_note(name: &str) -> String {
     format!("refused/{name}")
 }

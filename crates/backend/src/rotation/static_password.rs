@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::finish_rotation;
-use super::timing::RotationTiming;
+use super::timing::{RotationTiming, unless_future};
 use crate::intent::{build_deletion, build_record_write};
 use crate::logical::{Error, Result};
 use crate::{Call, ExternalContext, ExternalResult, RecordWrite, json};
@@ -203,7 +203,7 @@ pub async fn begin_due_rotations<R: StaticAccount>(mut call: Call<'_>) -> Result
             let role: Option<R> = json::get(call.txn, &static_role_key(&name)).await?;
             let held: Option<StaticPassword> = json::get(call.txn, &static_password_key(&name)).await?;
             let (Some(role), Some(held)) = (role, held) else { continue };
-            let is_old = held.rests_until <= call.now
+            let is_old = unless_future(held.rests_until, call.now) <= call.now
                 && role.timing().is_rotation_due(held.period_start(role.timing()), call.now);
             if held.next.is_some() || !is_old {
                 continue;

@@ -12,10 +12,19 @@ use holdfast_base::runtime::UnixTime;
 /// Minimum rotation period of a password.
 pub const ROTATION_MIN: Duration = Duration::from_secs(5);
 
+/// More than the clocks of two nodes differ, and than the longest pause after a failure.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(600);
+
 const WINDOW_MIN: Duration = Duration::from_secs(3600);
 
 /// How far ahead to search for the next scheduled time. Two leap years are at most 8 years apart.
 const SCHEDULE_AHEAD: Duration = Duration::from_secs(9 * 366 * 86_400);
+
+/// Returns the time of a past event. One that lies far in the future comes from a wrong clock, and must not postpone what
+/// follows it, so it counts as long ago.
+pub fn unless_future(event: UnixTime, now: UnixTime) -> UnixTime {
+    if event > now.plus(CLOCK_TOLERANCE) { UnixTime(0) } else { event }
+}
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -31,6 +40,7 @@ pub struct RotationTiming {
 impl RotationTiming {
     /// Returns whether a password that was last changed at `rotated` is due for a rotation.
     pub fn is_rotation_due(&self, rotated: UnixTime, now: UnixTime) -> bool {
+        let rotated = unless_future(rotated, now);
         if self.schedule.is_empty() {
             return rotated.plus(self.period) <= now;
         }

@@ -19,7 +19,7 @@ use crate::records::{
     self, CONFIGS, LOCAL, SCHEDULES_MAX, SECRETS, STATUSES, Schedule, Status, load_schedules, schedule_names,
 };
 use crate::retention::Destination;
-use crate::schedule::{check_directory, check_new_directory, temporary_directory_reason};
+use crate::schedule::{check_directory, check_new_directory, space_in_use, temporary_directory_reason};
 use crate::scratch::{LoadProgress, ScratchSnapshot};
 use crate::self_check;
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
@@ -334,7 +334,11 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     let mut schedule = update_schedule(before.clone(), context.request)?;
     let mut response = Response::empty();
     match before.as_ref().filter(|before| before.destination() == schedule.destination()) {
-        None => (schedule.began, schedule.earlier_space, schedule.tag) = (backup_time(core), None, None),
+        None => {
+            // A deleted schedule may have left backups, for which it had more space.
+            let space = space_in_use(core, &schedule).await;
+            (schedule.began, schedule.earlier_space, schedule.tag) = (backup_time(core), space, None);
+        }
         Some(before) if schedule.retains_less_than(before) => {
             let space = before.held_space_limit(core.runtime.clock.now());
             (schedule.began, schedule.earlier_space) = (backup_time(core), Some(space));

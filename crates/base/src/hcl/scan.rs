@@ -171,6 +171,10 @@ impl<'a> Scanner<'a> {
         let value = match digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {
             Some(hex) => i64::from_str_radix(hex, 16).ok().map(|number| Value::Int(sign * number)),
             None if !digits.starts_with(|c: char| c.is_ascii_digit()) && !text.starts_with('.') => None,
+            // The reader decides between octal and decimal: `perms = 0640`, `port = 0443`.
+            None if text.len() > 1 && text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit()) => {
+                Some(Value::Text(text.into()))
+            }
             None => text
                 .parse()
                 .map(Value::Int)

@@ -20,18 +20,24 @@ pub struct Child {
 }
 
 impl Child {
-    /// Starts a program. The first word is its name. `variables` are added to the environment variables of this
-    /// process, and the output goes to that of this process. With `is_apart` the program has no access to the
+    /// Starts a program. The first word is its name. It gets `variables`, and those of this process that it
+    /// `inherits`. The output goes to that of this process. With `is_apart` the program has no access to the
     /// terminal: it has no input, and its own child processes get its signals too.
     ///
     /// # Errors
     /// If the program does not exist or cannot be started.
-    pub fn start(words: &[String], variables: &BTreeMap<String, String>, is_apart: bool) -> io::Result<Child> {
+    pub fn start(
+        words: &[String],
+        inherits: impl Fn(&str) -> bool,
+        variables: &BTreeMap<String, String>,
+        is_apart: bool,
+    ) -> io::Result<Child> {
         let (program, args) = words.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         // The signal handler must exist before the program can end, so that its end is not missed.
         let signals = unix::signal(SignalKind::child())?;
         let mut command = Command::new(program);
-        command.args(args).envs(variables);
+        let inherited = std::env::vars_os().filter(|(name, _)| inherits(&name.to_string_lossy()));
+        command.args(args).env_clear().envs(inherited).envs(variables);
         if is_apart {
             command.stdin(Stdio::null()).process_group(0);
         }

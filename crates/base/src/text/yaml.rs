@@ -65,10 +65,7 @@ fn write_array(values: &[Value], indent: usize, out: &mut String) {
 /// Removes the zeros at the end of a fraction, which JSON keeps.
 fn trim_trailing_zeros(number: String) -> String {
     let is_fraction = number.contains('.') && !number.contains(['e', 'E']);
-    match number.parse::<f64>() {
-        Ok(value) if is_fraction => value.to_string(),
-        _ => number,
-    }
+    if is_fraction { number.trim_end_matches('0').trim_end_matches('.').to_string() } else { number }
 }
 
 fn write_scalar(value: &Value, indent: usize, out: &mut String) {

@@ -371,7 +371,7 @@ fn read_sink(kind: &str, section: Section<'_>, notes: &mut ConfigWarnings) -> Re
     let sink = Sink {
         path: config.path("path")?.ok_or_else(|| config.block_error("\"path\" is missing"))?,
         // Zero means that another program sets the permissions.
-        mode: Some(config.permissions("mode")?.unwrap_or(0o640)).filter(|mode| *mode != 0),
+        mode: config.permissions("mode")?.filter(|mode| *mode != 0),
         owner: config.text("owner")?,
         group: config.text("group")?,
         wrap_ttl: section.duration("wrap_ttl")?.filter(|ttl| !ttl.is_zero()),

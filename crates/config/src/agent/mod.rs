@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 pub use auto_auth::{AutoAuth, Encryption, Method, MethodKind, Sink};
-pub use template::{Command, EnvTemplate, Exec, Template, TemplateConfig, TemplateSource, TemplateText, WaitRange};
+pub use template::{
+    Command, CommandEnv, EnvTemplate, Exec, Template, TemplateConfig, TemplateSource, TemplateText, WaitRange,
+};
 
 use crate::error::ConfigError;
 use crate::listener::{self, Listener, ServedPaths};
@@ -130,8 +132,6 @@ pub struct Persist {
 pub struct AgentListener {
     /// Socket, TLS and limits, as for a server; `role = "metrics_only"` is [`ServedPaths::OnlyMetrics`].
     pub listener: Listener,
-    /// True to refuse requests without `X-Vault-Request: true`.
-    pub require_request_header: bool,
     /// True if `POST /agent/v1/quit` ends the agent.
     pub enable_quit: bool,
 }
@@ -317,7 +317,6 @@ fn check_consistency_keys(section: &Section<'_>) -> Result<(), ConfigError> {
 }
 
 fn read_listener(label: &str, section: Section<'_>, notes: &mut ConfigWarnings) -> Result<AgentListener, ConfigError> {
-    let require_request_header = section.flag("require_request_header")?.unwrap_or(false);
     let only_metrics = section.parse_with("role", |text| match text {
         "default" => Ok(false),
         "metrics_only" => Ok(true),
@@ -337,7 +336,7 @@ fn read_listener(label: &str, section: Section<'_>, notes: &mut ConfigWarnings) 
     let is_of_agents = |key: &str| OF_AGENTS.iter().any(|own| key.rsplit(' ').next() == Some(own));
     notes.ignored_keys.extend(own.ignored_keys.into_iter().filter(|key| !is_of_agents(key)));
     notes.warnings.extend(own.warnings);
-    Ok(AgentListener { listener, require_request_header, enable_quit })
+    Ok(AgentListener { listener, enable_quit })
 }
 
 /// Checks rules between several stanzas.
@@ -386,7 +385,7 @@ fn check(top: &Section<'_>, config: &AgentConfig, notes: &mut ConfigWarnings) ->
 const LISTENER_KEYS: &[&str] = &["address", "role", "tls_disable", "tls_cert_file"];
 
 /// Keys of a listener that only an agent uses.
-const OF_AGENTS: &[&str] = &["agent_api", "proxy_api", "require_request_header", "role"];
+const OF_AGENTS: &[&str] = &["agent_api", "proxy_api", "role"];
 
 /// The default of `num_retries`.
 const DEFAULT_RETRIES: u32 = 12;

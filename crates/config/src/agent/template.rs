@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ pub struct Template {
     pub destination: PathBuf,
     /// True to create missing directories.
     pub create_dest_dirs: bool,
-    /// Permissions of the file; `None` keeps those of an existing file, and means 0644 for a new one.
+    /// Permissions of the file; `None` keeps those of an existing file.
     pub perms: Option<u32>,
     /// Owner, by name or number.
     pub user: Option<String>,
@@ -33,7 +34,7 @@ pub struct Template {
 pub struct TemplateText {
     /// The source of the template.
     pub text: TemplateSource,
-    /// True if a missing key is an error; otherwise its value is `<no value>`.
+    /// True if even a test of a missing key is an error.
     pub error_on_missing_key: bool,
     /// False if an error in the template does not end the agent, even with `exit_on_retry_failure`.
     pub error_fatal: bool,
@@ -61,6 +62,17 @@ pub struct Command {
     pub words: Vec<String>,
     /// The command is killed after this time.
     pub timeout: Duration,
+    pub env: CommandEnv,
+}
+
+/// The environment of a command. The lists have names, in which `*` stands for any text.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CommandEnv {
+    /// The agent's variables that the command gets; `None` for all.
+    pub allowed: Option<Vec<String>>,
+    pub denied: Vec<String>,
+    /// Further variables, to which the lists do not apply.
+    pub custom: BTreeMap<String, String>,
 }
 
 /// The times for which the agent collects changes.
@@ -128,7 +140,8 @@ pub(super) fn read_templates(top: &Section<'_>, notes: &mut ConfigWarnings) -> R
                 .path("destination")?
                 .ok_or_else(|| section.block_error("\"destination\" is missing"))?,
             create_dest_dirs: flag("create_dest_dirs", true)?,
-            perms: read_permissions(&section, notes)?,
+            // `mode` is the name that a sink has for it.
+            perms: section.permissions("perms")?.or(section.permissions("mode")?).filter(|mode| *mode != 0),
             user: section.text("user")?.or(section.text("uid")?),
             group: section.text("group")?.or(section.text("gid")?),
             command: read_command(&section, notes)?,
@@ -140,16 +153,6 @@ pub(super) fn read_templates(top: &Section<'_>, notes: &mut ConfigWarnings) -> R
         templates.push(template);
     }
     Ok(templates)
-}
-
-/// Reads `perms`, or else `mode`, which is its name in a sink. Earlier releases started with any `mode`.
-fn read_permissions(section: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Option<u32>, ConfigError> {
-    section.tolerate_typos_of("mode");
-    let mode = section.permissions("mode").unwrap_or_else(|error| {
-        notes.warnings.push(format!("{error}; the key has no effect"));
-        None
-    });
-    Ok(section.permissions("perms")?.or(mode).filter(|mode| *mode != 0))
 }
 
 fn read_text(section: &Section<'_>) -> Result<TemplateText, ConfigError> {
@@ -175,17 +178,45 @@ fn read_text(section: &Section<'_>) -> Result<TemplateText, ConfigError> {
 /// Reads `exec { command, timeout }`, or the older `command` and `command_timeout`.
 fn read_command(section: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Option<Command>, ConfigError> {
     let (mut words, mut timeout) = (section.unsplit_list("command")?, section.duration("command_timeout")?);
+    let mut env = CommandEnv::default();
     for exec in section.blocks("exec")? {
         if !words.is_empty() {
             return Err(section.key_error("command", "and exec exclude each other"));
         }
         (words, timeout) = (exec.unsplit_list("command")?, exec.duration("timeout")?);
-        exec.ignore_keys(&["enabled", "env", "kill_signal", "kill_timeout", "reload_signal", "splay"]);
+        if let Some((_, block)) =
+            Section::last_block(exec.blocks("env")?.into_iter().map(|block| ((), block)).collect())?
+        {
+            env = read_command_env(&block)?;
+            block.finish(notes)?;
+        }
+        exec.ignore_keys(&["enabled", "kill_signal", "kill_timeout", "reload_signal", "splay"]);
         exec.finish(notes)?;
     }
     words.retain(|word| !word.is_empty());
     let timeout = timeout.filter(|timeout| !timeout.is_zero()).unwrap_or(COMMAND_TIMEOUT);
-    Ok((!words.is_empty()).then_some(Command { words, timeout }))
+    Ok((!words.is_empty()).then_some(Command { words, timeout, env }))
+}
+
+fn read_command_env(section: &Section<'_>) -> Result<CommandEnv, ConfigError> {
+    let read_names = |key, older_key| {
+        let names = [section.list(key)?, section.list(older_key)?].concat();
+        match names.iter().find(|name| name.contains(['?', '[', '\\'])) {
+            Some(name) => Err(section.key_error(key, &format!("{name:?}: the only wildcard is *"))),
+            None => Ok(names),
+        }
+    };
+    let (allowed, denied) = (read_names("allowlist", "whitelist")?, read_names("denylist", "blacklist")?);
+    let allowed = match section.flag("pristine")? {
+        Some(true) => Some(Vec::new()),
+        _ => Some(allowed).filter(|names| !names.is_empty()),
+    };
+    let read_variable = |text: &String| match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_string(), value.to_string())),
+        _ => Err(section.key_error("custom", "expected a list of \"NAME=VALUE\"")),
+    };
+    let custom = section.unsplit_list("custom")?.iter().map(read_variable).collect::<Result<_, _>>()?;
+    Ok(CommandEnv { allowed, denied, custom })
 }
 
 /// Reads `wait { min, max }`, or `"MIN:MAX"`.

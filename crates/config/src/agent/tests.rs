@@ -95,7 +95,7 @@ fn templates_have_their_defaults_and_forms() {
     .unwrap();
     let command = |words: &[&str], seconds| {
         let words = words.iter().map(ToString::to_string).collect();
-        Some(Command { words, timeout: Duration::from_secs(seconds) })
+        Some(Command { words, timeout: Duration::from_secs(seconds), env: CommandEnv::default() })
     };
     let wait = |min, max| Some(WaitRange { min: Duration::from_secs(min), max: Duration::from_secs(max) });
     let [a, b, c] = &config.templates[..] else { panic!("{:?}", config.templates) };
@@ -191,7 +191,7 @@ fn an_agents_listener_has_additional_keys() {
     .unwrap();
     assert_eq!(config.later, Vec::<String>::new());
     let [api, metrics] = &config.listeners[..] else { panic!("{:?}", config.listeners) };
-    assert!(api.require_request_header && api.enable_quit && api.listener.serves == ServedPaths::All);
+    assert!(api.listener.require_request_header && api.enable_quit && api.listener.serves == ServedPaths::All);
     assert!(!metrics.enable_quit && metrics.listener.serves == ServedPaths::OnlyMetrics);
 }
 
@@ -241,10 +241,14 @@ fn mode_in_a_template_sets_the_permissions() {
     for (keys, expected) in [
         (r#"mode = "0600""#, Some(0o600)),
         (r#"mode = "0644" perms = "0400""#, Some(0o400)),
+        ("perms = 0416", Some(0o416)),
+        ("perms = 640", Some(0o640)),
+        ("perms = 384", Some(0o600)),
+        ("perms = 416", None),
         (r#"mode = "rw""#, None),
         (r#"mod = "0600""#, None),
     ] {
-        let config = parse(&format!("{GUIDE}\ntemplate {{ contents = \"a\" destination = \"/a\" {keys} }}")).unwrap();
-        assert_eq!(config.templates.last().unwrap().perms, expected, "{keys}");
+        let config = parse(&format!("{GUIDE}\ntemplate {{ contents = \"a\" destination = \"/a\" {keys} }}"));
+        assert_eq!(config.ok().map(|config| config.templates.last().unwrap().perms), expected.map(Some), "{keys}");
     }
 }

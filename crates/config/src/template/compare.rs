@@ -9,7 +9,7 @@ use super::value::Value;
 /// Returns whether two values are equal.
 pub fn are_equal(a: &Value, b: &Value) -> Result<bool, Failure> {
     match (a, b) {
-        (Value::Nil, _) | (_, Value::Nil) => Ok(matches!((a, b), (Value::Nil, Value::Nil))),
+        _ if a.is_nil() || b.is_nil() => Ok(a.is_nil() && b.is_nil()),
         (Value::Bool(a), Value::Bool(b)) => Ok(a == b),
         _ => Ok(compare_values(a, b)? == Some(Ordering::Equal)),
     }

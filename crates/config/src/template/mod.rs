@@ -215,14 +215,19 @@ impl Template {
     ///
     /// # Errors
     /// If the template is invalid, or calls an unknown function.
-    pub fn parse(text: &str, syntax: Syntax) -> Result<Template, Error> {
+    pub fn parse(text: impl AsRef<[u8]>, syntax: Syntax) -> Result<Template, Error> {
+        let text = text.as_ref();
         if text.len() > SOURCE_MAX {
             return Err(syntax.error(1, format!("the template is longer than {} MiB", SOURCE_MAX >> 20)));
         }
         if syntax.left.is_empty() || syntax.right.is_empty() {
             return Err(syntax.error(1, "a delimiter is empty"));
         }
-        let templates = parse::parse(scan::scan(text, &syntax)?, &syntax)?;
+        let tokens = match std::str::from_utf8(text) {
+            Ok(text) => scan::scan(text, &syntax)?,
+            Err(_) => scan::scan_bytes(text, &syntax)?,
+        };
+        let templates = parse::parse(tokens, &syntax)?;
         Ok(Template { syntax, templates })
     }
 

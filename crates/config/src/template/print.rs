@@ -15,6 +15,7 @@ const LARGE: i32 = 6;
 
 /// Returns the text that an action writes.
 pub fn format_output(value: &Value) -> Result<Vec<u8>, Failure> {
+    value.check_present()?;
     match value {
         Value::Nil => Ok(b"<no value>".to_vec()),
         Value::Text(text) => Ok(text.as_bytes().to_vec()),
@@ -38,7 +39,7 @@ pub fn check_length(bytes: usize) -> Result<(), Failure> {
 /// Formats a value as `%v` does.
 pub fn write_value(value: &Value, out: &mut Vec<u8>) {
     match value {
-        Value::Nil => out.extend_from_slice(b"<nil>"),
+        Value::Nil | Value::Absent(_) => out.extend_from_slice(b"<nil>"),
         Value::Bool(truth) => out.extend_from_slice(truth.to_string().as_bytes()),
         Value::Int(number) => out.extend_from_slice(number.to_string().as_bytes()),
         Value::Float(number) => out.extend_from_slice(format_float(*number).as_bytes()),
@@ -400,7 +401,7 @@ fn write_type_and_value(value: &Value, out: &mut Vec<u8>) {
 /// Returns the name of the matching Go type.
 pub fn go_type_name(value: &Value) -> &'static str {
     match value {
-        Value::Nil | Value::Scratch => "<nil>",
+        Value::Nil | Value::Absent(_) | Value::Scratch => "<nil>",
         Value::Bool(_) => "bool",
         Value::Int(_) => "int",
         Value::Float(_) => "float64",

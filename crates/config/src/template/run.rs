@@ -212,7 +212,7 @@ impl<'a> Interpreter<'a> {
             self.spend_step()?;
             let flow = match node {
                 Node::Text(text) => {
-                    self.write(text.as_bytes())?;
+                    self.write(text)?;
                     Flow::Next
                 }
                 Node::Action(pipeline) => {
@@ -304,7 +304,7 @@ impl<'a> Interpreter<'a> {
     fn range_elements(&mut self, value: Value) -> Result<Vec<(Value, Value)>, Failure> {
         let indexed = |at: usize| Value::Int(i64::try_from(at).unwrap_or(i64::MAX));
         Ok(match value {
-            Value::Nil => Vec::new(),
+            Value::Nil | Value::Absent(_) => Vec::new(),
             Value::List(values) => values.iter().enumerate().map(|(at, value)| (indexed(at), value.clone())).collect(),
             Value::Map(map) => map.iter().map(|(key, value)| (key.as_str().into(), value.clone())).collect(),
             Value::Int(count) => {
@@ -421,7 +421,7 @@ impl<'a> Interpreter<'a> {
             Value::Map(map) => match map.get(name) {
                 Some(value) => Ok(self.maps.latest(value.clone())),
                 None if self.world.strict => Err(format!("there is no key {name:?}").into()),
-                None => Ok(Value::Nil),
+                None => Ok(Value::Absent(name.into())),
             },
             Value::Record(record) => {
                 if let Some(found) = record.field(name) {
@@ -437,7 +437,8 @@ impl<'a> Interpreter<'a> {
                 })
             }
             Value::Nil if self.world.strict => Err(format!("there is no key {name:?}: the value is nil").into()),
-            Value::Nil => Ok(Value::Nil),
+            Value::Nil => Ok(Value::Absent(name.into())),
+            Value::Absent(_) => Ok(value.clone()),
             Value::Scratch => functions::call_scratch(self, name, &[]).map(|value| self.maps.latest(value)),
             other => Err(format!("{} has no field {name:?}", other.kind()).into()),
         }

@@ -16,7 +16,7 @@ pub struct Token {
 #[derive(Clone, Debug)]
 pub enum TokenKind {
     /// Text outside of actions.
-    Text(String),
+    Text(Vec<u8>),
     /// `{{`, or another left delimiter.
     Open,
     /// `}}`, or another right delimiter.
@@ -80,6 +80,21 @@ struct Scanner<'a> {
     tokens: Vec<Token>,
 }
 
+/// Like [`scan`], for a text in an older encoding, whose bytes are kept. Its actions must be ASCII.
+pub fn scan_bytes(bytes: &[u8], syntax: &Syntax) -> Result<Vec<Token>, Error> {
+    let mut tokens = scan(&bytes.iter().copied().map(char::from).collect::<String>(), syntax)?;
+    for token in &mut tokens {
+        match &mut token.kind {
+            TokenKind::Text(text) => *text = String::from_utf8_lossy(text).chars().map(|c| c as u8).collect(),
+            TokenKind::Literal(Value::Text(text)) if !text.is_ascii() => {
+                return Err(syntax.error(token.line, "a string in an action is not UTF-8: save the file as UTF-8"));
+            }
+            _ => {}
+        }
+    }
+    Ok(tokens)
+}
+
 /// Returns all tokens of a text. The last one is [`TokenKind::End`].
 pub fn scan(text: &str, syntax: &Syntax) -> Result<Vec<Token>, Error> {
     let mut scanner = Scanner { rest: text, line: 1, syntax, tokens: Vec::new() };
@@ -97,7 +112,7 @@ pub fn scan(text: &str, syntax: &Syntax) -> Result<Vec<Token>, Error> {
         let line = scanner.line + count_newlines(&plain[..plain.len() - kept.len()]);
         let kept = if trims_before { kept.trim_end_matches(SPACES) } else { kept };
         if !kept.is_empty() {
-            scanner.tokens.push(Token { kind: TokenKind::Text(kept.to_string()), line, spaced: false });
+            scanner.tokens.push(Token { kind: TokenKind::Text(kept.into()), line, spaced: false });
         }
         scanner.line += count_newlines(plain);
         let Some(after) = after else {

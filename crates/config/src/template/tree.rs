@@ -9,7 +9,7 @@ use super::value::Value;
 #[derive(Debug)]
 pub enum Node {
     /// Text outside of actions.
-    Text(Arc<str>),
+    Text(Arc<[u8]>),
     /// A pipeline. Its value is written, unless it is assigned to variables.
     Action(Pipeline),
     /// `if`, with its `else if`.

@@ -16,8 +16,10 @@ pub(super) type Map = BTreeMap<String, Value>;
 /// A value, which is cheap to clone.
 #[derive(Clone)]
 pub enum Value {
-    /// `nil`, a JSON null, or a missing key of a map.
+    /// `nil` or a JSON null.
     Nil,
+    /// The key that a map lacks. Tests take it for `nil`, but it cannot be printed or passed to other functions.
+    Absent(Arc<str>),
     /// `true` or `false`.
     Bool(bool),
     /// A whole number from a template or a function.
@@ -98,6 +100,18 @@ impl Value {
         }
     }
 
+    pub(super) fn is_nil(&self) -> bool {
+        matches!(self, Value::Nil | Value::Absent(_))
+    }
+
+    /// Refuses an absent key, which must not become a part of the output.
+    pub(super) fn check_present(&self) -> Result<(), String> {
+        match self {
+            Value::Absent(key) => Err(format!("there is no key {key:?}")),
+            _ => Ok(()),
+        }
+    }
+
     /// Formats the value as `%v` does.
     pub fn to_text(&self) -> String {
         let mut out = Vec::new();
@@ -108,7 +122,7 @@ impl Value {
     /// Returns the name of the kind, for errors.
     pub fn kind(&self) -> &'static str {
         match self {
-            Value::Nil => "nothing",
+            Value::Nil | Value::Absent(_) => "nothing",
             Value::Bool(_) => "a boolean",
             Value::Int(_) => "a whole number",
             Value::Float(_) | Value::Number(_) => "a number",
@@ -124,7 +138,7 @@ impl Value {
     /// Returns whether `if` and `with` treat the value as true: everything except nil, false, zero and empty values.
     pub fn is_true(&self) -> bool {
         match self {
-            Value::Nil => false,
+            Value::Nil | Value::Absent(_) => false,
             Value::Bool(truth) => *truth,
             Value::Int(number) => *number != 0,
             Value::Float(number) => *number != 0.0,
@@ -154,7 +168,7 @@ impl Value {
     /// Converts the value to JSON. `float` formats the numbers.
     pub(super) fn to_json_with(&self, float: fn(f64) -> String) -> Json {
         match self {
-            Value::Nil | Value::Scratch => Json::Null,
+            Value::Nil | Value::Absent(_) | Value::Scratch => Json::Null,
             Value::Bool(truth) => Json::Bool(*truth),
             Value::Int(number) => Json::Number((*number).into()),
             Value::Float(number) => json_number(&float(*number)),

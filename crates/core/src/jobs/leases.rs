@@ -19,6 +19,7 @@ use crate::jobs::backlog::{Queue, Step};
 use crate::jobs::gate::{ExpiryIndex, FIRST_EXPIRY};
 use crate::jobs::scheduler::Scheduler;
 use crate::jobs::signals::{Inbox, SCAN_PAUSE, Timetable, parse_due_time};
+use holdfast_backend::lease::StoredSecret;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::token::Hash;
 use holdfast_base::records::namespace::NamespaceId;
@@ -29,7 +30,7 @@ use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::dependencies::Part;
 use holdfast_node::lease::keys::{self, DueTime};
-use holdfast_node::lease::{Lease, MountId, store};
+use holdfast_node::lease::{Lease, MountId, role_name, store};
 use holdfast_node::mounts::engine_memory::run_with_timeout;
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::mounts::view::MountView;
@@ -451,9 +452,10 @@ async fn revoke_lease(core: &Core, unsealed: &UnsealedKeys, mount: Option<&Mount
         let secret: Value =
             serde_json::from_slice(&ending.lease.secret).map_err(|error| Error::Internal(error.to_string()))?;
         let (backend, kept, mut txn) = core.mounts.open_external_work(unsealed, mount).await?;
-        let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid);
+        let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid).with_confirmation(&core.state);
         let outside = core.mounts.external_context(mount, &mut view, &kept);
-        let revoke = backend.leases().revoke(&secret, ending.lease.issued, outside);
+        let stored = StoredSecret { secret: &secret, name: role_name(&ending.id) };
+        let revoke = backend.leases().revoke(stored, ending.lease.issued, outside);
         let revoked = run_with_timeout(mount, kept.answer_memory().scope(revoke)).await;
         revoked.inspect_err(|error| core.metrics.report_dependency_failure(Part::AccountService, &mount.path, error))
     };

@@ -2,7 +2,7 @@
 //! `leases.rs` then ends the leases that this job has marked as due.
 
 use crate::Core;
-use crate::request::revocations::{CHILD_MARKS, MARKS, PrefixRevocation};
+use crate::request::revocations::{CHILD_MARKS, MARKS, PrefixRevocation, fold_user_name};
 use holdfast_backend::logical::Result;
 use holdfast_backend::token::{self, Entry};
 use holdfast_base::records::codec;
@@ -73,6 +73,7 @@ pub(crate) async fn revoke_tokens_by_prefix(
     page: usize,
 ) -> Result<Option<Vec<u8>>> {
     let (mut own, mut last) = (Vec::new(), Some(mark.behind.clone()));
+    let prefix = fold_user_name(&mark.prefix);
     // The tokens of other paths and namespaces cost a read, but they do not fill the page, which costs a commit.
     for _ in 0..core.runtime.limits.job_steps.max(1) {
         let Some(behind) = last.as_deref().filter(|_| own.len() < page) else { break };
@@ -82,7 +83,7 @@ pub(crate) async fn revoke_tokens_by_prefix(
             if let Some(hash) = token::keys::parse_token(key)
                 && entry.namespace == mark.namespace
                 && !entry.orphaning
-                && token_lease_id(&entry.path, &hash).starts_with(&mark.prefix)
+                && fold_user_name(&token_lease_id(&entry.path, &hash)).starts_with(&*prefix)
             {
                 own.push((hash, entry));
             }
@@ -172,7 +173,10 @@ pub(crate) async fn prefix_cutoff(
         for (key, stored) in &page {
             let entry = Entry::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
             let is_own = entry.namespace == namespace.number();
-            if is_own && entry.created > latest && format!("{}/", entry.path).starts_with(prefix) {
+            if is_own
+                && entry.created > latest
+                && fold_user_name(&format!("{}/", entry.path)).starts_with(&*fold_user_name(prefix))
+            {
                 latest = entry.created;
             }
         }

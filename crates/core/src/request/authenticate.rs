@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use crate::request::authorize::{AccessControl, Caller};
+use crate::request::deleted_users::has_lost_its_user;
 use crate::request::revocations::RevokedPrefixes;
 use crate::request::source_entities::SourceEntities;
 use crate::request::wrap;
@@ -108,7 +109,9 @@ impl AccessControl {
             entity => {
                 let mut txn = txn.enter(NamespaceId::new(entry.namespace));
                 let identity = Box::pin(self.entities.load_identity(unsealed, &mut txn, entity)).await?;
-                Ok(identity.map(Arc::new))
+                let is_deleted =
+                    |it: &Identity| it.entity.as_ref().is_some_and(|own| has_lost_its_user(entry, &own.record));
+                Ok(identity.filter(|identity| !is_deleted(identity)).map(Arc::new))
             }
         }
     }

@@ -153,13 +153,8 @@ impl Core {
             }
             Error::Unknown(reason) | Error::Unavailable(reason) => Error::Unavailable(format!("{reason}; {next}")),
             Error::Internal(_) => error,
-            // The rollback of such a change repeats it, and the service may accept it then.
-            Error::Invalid(mut messages) if !is_carried_out && lasting.is_some() => {
-                let next =
-                    if request.operation == Operation::Delete { "a second try may have deleted it" } else { next };
-                messages.last_mut().into_iter().for_each(|message| *message += &format!("; {next}"));
-                Error::Invalid(messages)
-            }
+            // The rollback of such a change repeats it, and the service may accept it then. So 400 would be wrong.
+            Error::Invalid(_) if !is_carried_out && lasting.is_some() => Error::Unavailable(format!("{error}; {next}")),
             // The caller has lost its permission meanwhile. A refusal would say that nothing has changed.
             error if is_carried_out && lasting.is_some() => {
                 Error::Unavailable(format!("the request became invalid while it ran ({error}); {next}"))

@@ -9,6 +9,7 @@ use tokio::sync::{Notify, watch};
 use crate::Core;
 use crate::request::authorize::AuthorizedRequest;
 use holdfast_backend::NewLease;
+use holdfast_backend::lease::StoredSecret;
 use holdfast_backend::logical;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::token::ttl::{self, TtlBounds, TtlRequest};
@@ -191,8 +192,8 @@ impl Core {
         let mount = mount.filter(|mount| !mount.disabling && id.starts_with(&mount.path)).ok_or_else(gone)?;
         let (backend, kept, mut reads) = self.mounts.open_external_work(unsealed, &mount).await?;
         let mut view = MountView::new(&mut reads, mount.namespace, &mount.uuid);
-        // An id is the path of the request and a random part.
-        let present = backend.leases().limits(id.rsplit('/').nth(1).unwrap_or_default(), &mut view).await?;
+        let name = holdfast_node::lease::role_name(id);
+        let present = backend.leases().limits(name, &mut view).await?;
         let longest = ttl::min_nonzero(old.max_ttl, self.mounts.lease_bounds_in_tenant(unsealed, &mount).await?.max);
         let longest = ttl::min_nonzero(present.max_ttl, longest);
         let asked = if increment.is_zero() { ttl::min_nonzero(present.ttl, old.ttl) } else { increment };
@@ -203,7 +204,8 @@ impl Core {
         }
         let until = now.plus(life);
         let secret: Value = serde_json::from_slice(&old.secret).map_err(|error| Error::Internal(error.to_string()))?;
-        let renew = backend.leases().renew(&secret, until, self.mounts.external_context(&mount, &mut view, &kept));
+        let stored = StoredSecret { secret: &secret, name };
+        let renew = backend.leases().renew(stored, until, self.mounts.external_context(&mount, &mut view, &kept));
         run_with_timeout(&mount, kept.answer_memory().scope(renew)).await?;
         holdfast_base::runtime::delay::hold_point("lease-renewal").await;
         store::update(&mut txn, id, &old, &Lease { renewed: Some(now), expires: until, ..old.clone() });

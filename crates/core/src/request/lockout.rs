@@ -421,6 +421,16 @@ impl ClientLimits {
         self.lockouts.locked_names(&scoped_accessor(namespace.record(), ""), self.runtime.clock.boot())
     }
 
+    /// Lets the failures of a mount's users also count in the namespace to which it moves.
+    pub(crate) fn copy_lockouts(&self, accessor: &str, from: &Namespace, to: &Namespace) {
+        let mut known = self.lockouts.0.lock();
+        let users = known.users.get(&scoped_accessor(from.record(), accessor)).cloned().unwrap_or_default();
+        for (name, failures) in users {
+            known.insert_user((scoped_accessor(to.record(), accessor), name), failures);
+        }
+        known.changes += 1;
+    }
+
     /// Returns the number of names that are locked now, in all namespaces.
     pub(crate) fn count_locked_users(&self) -> usize {
         self.lockouts.0.lock().active_lockouts(self.runtime.clock.boot()).count()

@@ -16,7 +16,7 @@ use holdfast_backend::token::{self, Entry, ttl};
 use holdfast_backend::{Login, TokenParams};
 use holdfast_base::limits;
 use holdfast_node::identity::resolve::Identity;
-use holdfast_node::identity::{Entity, store, twins};
+use holdfast_node::identity::{Entity, barred, store, twins};
 use holdfast_node::mounts::table::{Mount, TuneValue};
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::UnsealedKeys;
@@ -105,6 +105,13 @@ impl Core {
     ) -> Result<(Option<Entity>, bool)> {
         let Some(alias) = &login.alias else { return Ok((None, false)) };
         let is_new = store::entity_by_alias(txn, &mount.accessor, &alias.name).await?.is_none();
+        if is_new && barred::contains(txn, &mount.accessor, &alias.name).await? {
+            tracing::warn!(
+                mount = mount.path.as_str(),
+                "the alias of a login has belonged to a disabled entity: the login is denied until an operator creates the alias"
+            );
+            return Err(Error::denied());
+        }
         if is_new
             && let Some(reason) =
                 Box::pin(self.twin_conflict(unsealed, txn, &mount.accessor, &alias.name, AliasCreator::Login(login)))

@@ -13,6 +13,7 @@ pub(crate) mod authorize;
 pub mod batch_key;
 pub mod cors;
 pub(crate) mod counted_reads;
+mod deleted_users;
 pub(crate) mod external;
 pub(crate) mod imported_tokens;
 pub(crate) mod in_flight;

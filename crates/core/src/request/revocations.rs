@@ -3,6 +3,7 @@
 //! Such a request commits one record, and a job removes the tokens and leases later. Each check of a token and each
 //! renewal of a lease reads these records, so the access ends with the commit.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -60,6 +61,11 @@ pub(crate) struct PrefixRevocation {
 }
 
 impl PrefixRevocation {
+    /// Returns a mark for [`PrefixRevocation::begin`], which sets the namespace.
+    pub(crate) fn new(prefix: String, until: UnixTime) -> PrefixRevocation {
+        PrefixRevocation { prefix, until, behind: Vec::new(), force: false, namespace: 0 }
+    }
+
     /// Stores a new mark for `namespace`, and returns the name of its setting. `id` is a UUID.
     ///
     /// # Errors
@@ -121,6 +127,15 @@ pub(crate) fn tenant_of_mark(name: &str) -> Option<TenantId> {
     name.strip_prefix(CHILD_MARKS)?.split_once('/')?.0.parse().ok().map(TenantId)
 }
 
+/// A token has the path of its login as the client has spelled it. Users' names ignore case and repeated spaces.
+pub(crate) fn fold_user_name(path: &str) -> Cow<'_, str> {
+    let parts = path.strip_prefix("auth/").and_then(|rest| rest.rsplit_once("/login/"));
+    parts.map_or(Cow::Borrowed(path), |(mount, user)| {
+        let words = |segment: &str| segment.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
+        format!("auth/{mount}/login/{}", user.split('/').map(words).collect::<Vec<_>>().join("/")).into()
+    })
+}
+
 /// For each namespace and prefix, without its last slash, the latest creation time that is revoked.
 struct Cutoffs(BTreeMap<u32, BTreeMap<String, UnixTime>>);
 
@@ -130,7 +145,7 @@ impl Cutoffs {
         let records = table.iter().filter(|(key, _)| key.starts_with(&folder));
         for mark in records.filter_map(|(_, found)| Option::as_ref(&found.record)) {
             let prefixes = until.entry(mark.namespace).or_default();
-            let latest = prefixes.entry(mark.prefix.trim_end_matches('/').to_string()).or_insert(mark.until);
+            let latest = prefixes.entry(fold_user_name(mark.prefix.trim_end_matches('/')).into()).or_insert(mark.until);
             *latest = mark.until.max(*latest);
         }
         Cutoffs(until)
@@ -138,6 +153,7 @@ impl Cutoffs {
 
     fn covers(&self, namespace: u32, path: &str, created: UnixTime) -> bool {
         let Some(prefixes) = self.0.get(&namespace) else { return false };
+        let path = &*fold_user_name(path);
         let is_revoked = |prefix: &str| prefixes.get(prefix).is_some_and(|until| created <= *until);
         is_revoked(path) || path.match_indices('/').any(|(at, _)| is_revoked(&path[..at]))
     }

@@ -21,7 +21,7 @@ use super::connection::{CallError, Connection, may_still_appear};
 use super::{Intent, Question, config, decode};
 use holdfast_backend::intent::{build_deletion, build_record_write};
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::rotation::cloud_key::find_lost_keys;
+use holdfast_backend::rotation::timing::unless_future;
 use holdfast_backend::{
     Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record,
 };
@@ -52,7 +52,7 @@ pub(super) struct StaticRole {
     /// The unique id, which a later user of the same name does not get.
     pub user_id: String,
     pub period: Duration,
-    /// Empty while the role is being created, and until the keys of a failed creation or of a deleted role are deleted.
+    /// Empty while the role is being created, and until the keys of a deleted role are deleted.
     pub access_key: String,
     pub secret_key: String,
     /// The key that the role had before its last rotation, if any. Clients may still use it. Records of release 0.2.0 have
@@ -199,7 +199,13 @@ fn begin(call: &mut Call<'_>, name: &str, role: StaticRole, change: Change) -> E
 pub(super) async fn describe_user(name: &str, outside: &mut ExternalContext<'_>) -> Result<Value> {
     let aws = Connection::open(outside).await?;
     let id = fetch_user_id(name, &aws).await?;
-    let keys = list_keys_to_rotate(name, &aws, outside).await?.into_iter().map(|key| key.id).collect();
+    let keys: Vec<String> = list_keys_to_rotate(name, &aws, outside).await?.into_iter().map(|key| key.id).collect();
+    if keys.len() >= KEYS_MAX && aws.list_inactive_keys(name).await?.is_empty() {
+        return Err(Error::field(
+            "username",
+            &format!("AWS allows two keys for a user, and programs may use both of {keys:?}: delete or deactivate one"),
+        ));
+    }
     Ok(json!(User { id, keys }))
 }
 
@@ -226,7 +232,8 @@ impl StaticRole {
     }
 
     fn is_due(&self, now: UnixTime) -> bool {
-        let is_time = self.retry_at <= now && (self.access_key.is_empty() || self.next_rotation() <= now);
+        let is_old = unless_future(self.rotated, now).plus(self.period) <= now;
+        let is_time = unless_future(self.retry_at, now) <= now && (self.access_key.is_empty() || is_old);
         self.attempt.is_none() && is_time
     }
 
@@ -287,17 +294,7 @@ impl StaticRole {
         Ok(StaticRole { access_key, secret_key, previous_keys, deletable_keys, rotated: outside.now, ..self.clone() })
     }
 
-    /// Returns the keys that an interrupted creation may have made. Later keys may belong to an operator.
-    async fn find_lost_keys(&self, began: UnixTime, outside: &mut ExternalContext<'_>) -> Result<Vec<String>> {
-        let keys = match Connection::open(outside).await?.list_keys(Some(&self.username)).await {
-            Err(failure) if failure.is("NoSuchEntity") => Vec::new(),
-            keys => keys?,
-        };
-        Ok(find_lost_keys(keys.into_iter().map(|key| (key.id, key.created)), &self.deletable_keys, began))
-    }
-
-    /// Deletes the previous and the present key, or the lost keys of a failed creation. Returns the present key if its
-    /// deletion is not confirmed.
+    /// Deletes the previous and the present key. Returns the present key if its deletion is not confirmed.
     async fn delete_own_keys(&self, outside: &mut ExternalContext<'_>) -> Result<Option<&str>> {
         let aws = Connection::open(outside).await?;
         let root_key = config::load(outside.data).await?.access_key;
@@ -355,22 +352,29 @@ impl Attempt {
                 });
                 return Ok(self.end_with(rotated));
             }
-            Change::Create { began } => role.find_lost_keys(began, outside).await,
+            // A new key of the user may be an operator's. If it is that of this attempt, nobody has its secret.
+            Change::Create { .. } => {
+                tracing::warn!(
+                    mount,
+                    user = role.username,
+                    "the failed creation of a static role may have left an access key: delete it at AWS"
+                );
+                Ok(())
+            }
             // A deletion is completed, not undone: its first call may still reach IAM.
             Change::Delete => match role.delete_own_keys(outside).await {
                 Ok(Some(key)) => return Ok(self.end_with(role.with_only_key(key, outside.now))),
-                deleted => deleted.map(|_| Vec::new()),
+                deleted => deleted.map(drop),
             },
         };
         match outcome {
-            Ok(lost) if lost.is_empty() => Ok(self.end_without(&role)),
-            Ok(lost) => Ok(self.end_with(StaticRole { deletable_keys: lost, ..role })),
+            Ok(()) => Ok(self.end_without(&role)),
             Err(error @ Error::Invalid(_)) if role.access_key.is_empty() => {
                 tracing::warn!(
                     mount,
                     role = name,
                     %error,
-                    "cannot clean up after a static role that was deleted or not created: check the user's keys at AWS"
+                    "cannot clean up after a static role that was deleted: check the user's keys at AWS"
                 );
                 Ok(self.end_without(&role))
             }

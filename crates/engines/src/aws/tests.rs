@@ -608,9 +608,10 @@ async fn a_failed_change_of_a_static_role_leaves_record_and_keys_in_agreement() 
     let mut setup = Setup::new();
     setup.aws().failures.push(("CreateAccessKey", 502, ""));
     setup.create_static_role().await.unwrap_err();
-    assert!(matches!(setup.create_static_role().await, Err(Error::Unavailable(_))));
     setup.advance(Duration::ZERO).await;
-    assert!(setup.keys_of("app").is_empty() && setup.mount.list("static-roles", json!({})).is_err());
+    assert_eq!(setup.keys_of("app"), ["K1"], "an operator may have created this key");
+    assert!(setup.mount.list("static-roles", json!({})).is_err());
+    setup.aws().users.insert("app".into(), BTreeSet::new());
     let failed = setup.intent.clone().unwrap();
     setup.create_static_role().await.unwrap();
     setup.mount.undo(&failed, &setup.runtime).await.unwrap();
@@ -639,11 +640,11 @@ async fn an_iam_user_has_at_most_one_static_role() {
 }
 
 #[tokio::test]
-async fn a_new_static_role_replaces_the_older_of_two_keys() {
+async fn a_new_static_role_deletes_no_active_key() {
     let mut setup = Setup::new();
     setup.aws().users.insert("app".into(), ["K10", "K9"].map(|id| ("AccessKeyId", id.to_string())).into());
-    setup.create_static_role().await.unwrap();
-    assert_eq!(setup.keys_of("app"), ["K1", "K10"]);
+    assert!(setup.create_static_role().await.unwrap_err().to_string().contains("deactivate one"));
+    assert_eq!(setup.keys_of("app"), ["K10", "K9"]);
 }
 
 #[tokio::test]

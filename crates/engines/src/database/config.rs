@@ -7,13 +7,14 @@ use serde_json::{Map, Value, json};
 
 use super::routes::VERIFY;
 use super::sessions::{self, Protocol};
-use super::{mongodb, mysql, postgres_url, statements};
+use super::{Question, mongodb, mysql, mysql_users, postgres_url, statements};
 use crate::template::REPEATED_NAMES;
 use holdfast_backend::logical::{Error, Response, Result};
 pub(super) use holdfast_backend::rotation::root_password::{RootPassword, root_password_key};
 use holdfast_backend::token::role::matches_glob;
-use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, json, passwords};
+use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, deleted_settings, json, passwords};
 use holdfast_base::duration;
+use holdfast_base::url::{is_local_host, split_port};
 
 /// Storage prefix of the connections.
 pub(super) const CONFIGS: &str = "config/";
@@ -21,6 +22,9 @@ pub(super) const CONFIGS: &str = "config/";
 /// Settings that are stored and returned as sent. `disable_escaping` has no effect.
 const SHOWN_ONLY: &[&str] = &["max_open_connections", "max_idle_connections", LIFETIME, "disable_escaping"];
 const LIFETIME: &str = "max_connection_lifetime";
+
+/// Older nodes would connect without TLS.
+const TLS_DEFAULT_VERSION: u32 = 8;
 
 /// Default number of sessions per connection. The maximum is `SESSIONS_MAX`.
 const SESSIONS: usize = 4;
@@ -53,6 +57,16 @@ pub(super) struct Connection {
     pub sends_settings: bool,
     /// Whether `verify_connection` is false. An update without that field keeps it.
     pub is_unverified: bool,
+    /// See [`Connection::implies_tls`]. False for imported connections and those from before 0.6.0, whose leases must still end.
+    pub defaults_to_tls: bool,
+}
+
+/// The servers that a connection string names.
+pub(super) struct Servers {
+    /// Each is `HOST:PORT`, or a path.
+    pub addresses: Vec<String>,
+    /// Whether the text says if and how to use TLS.
+    pub names_tls: bool,
 }
 
 /// A connection with its password, as needed to log in.
@@ -69,11 +83,12 @@ pub(super) struct Verification {
     login: ConnectionLogin,
     /// Whether the settings use the stored password, which a rotation may replace at any time.
     keeps_password: bool,
+    is_new_user: bool,
 }
 
 impl Verification {
     pub async fn run(mut self, outside: ExternalContext<'_>) -> Result<()> {
-        let verdict = sessions::verify_connection(outside.runtime, &self.login).await;
+        let verdict = sessions::verify_connection(outside.runtime, &self.login, self.is_new_user).await;
         if verdict.is_ok() || !self.keeps_password {
             return verdict;
         }
@@ -81,7 +96,7 @@ impl Verification {
         let newest = stored.map(|stored| stored.next.unwrap_or(stored.password));
         let Some(newest) = newest.filter(|newest| *newest != self.login.root.password) else { return verdict };
         self.login.root.password = newest;
-        sessions::verify_connection(outside.runtime, &self.login).await
+        sessions::verify_connection(outside.runtime, &self.login, self.is_new_user).await
     }
 }
 
@@ -99,7 +114,39 @@ pub(super) async fn load(txn: &mut dyn MountTxn, name: &str) -> Result<Connectio
     Ok(ConnectionLogin { name: name.to_string(), connection, root })
 }
 
+/// Like [`load`], but also finds a deleted connection that leases still need.
+pub(super) async fn load_for_revocation(txn: &mut dyn MountTxn, name: &str) -> Result<ConnectionLogin> {
+    match load(txn, name).await {
+        Err(missing @ Error::Invalid(_)) => deleted_settings::load(txn, &connection_key(name)).await?.ok_or(missing),
+        found => found,
+    }
+}
+
 impl Connection {
+    fn parse_servers(&self) -> Option<Servers> {
+        match sessions::find_kind(&self.kind).ok()?.protocol {
+            Protocol::Postgres => postgres_url::parse(&self.url).ok().map(|target| Servers {
+                addresses: target.hosts.iter().map(|(host, port)| format!("{host}:{port}")).collect(),
+                names_tls: target.names_mode,
+            }),
+            Protocol::Mysql => mysql::parse_servers(&self.url),
+            Protocol::Mongodb => mongodb::url::MongoUrl::parse(&self.url)
+                .ok()
+                .map(|url| Servers { addresses: url.hosts, names_tls: url.has_tls.is_some() }),
+        }
+    }
+
+    pub fn servers(&self) -> String {
+        self.parse_servers().map(|servers| servers.addresses.join(",")).unwrap_or_default()
+    }
+
+    /// Returns whether the connection verifies TLS because it leads to another host, and its URL makes no choice.
+    pub fn implies_tls(&self) -> bool {
+        let is_remote = |address: &String| !is_local_host(split_port(address).0);
+        self.defaults_to_tls
+            && self.parse_servers().is_some_and(|it| !it.names_tls && it.addresses.iter().any(is_remote))
+    }
+
     /// # Errors
     /// If the role may not use this connection.
     pub fn check_role_allowed(&self, role: &str) -> Result<()> {
@@ -118,7 +165,7 @@ impl Connection {
         let in_pairs = url.split([' ', '?', '&']).find_map(|pair| pair.strip_prefix("user="));
         let in_pairs = in_pairs.filter(|_| url.contains("password=")).map(|user| user.trim_matches('\''));
         // In MySQL, the same name at another host is another user.
-        if in_pairs.or(in_address) != Some(username) || mysql::has_specific_hosts(rotation) {
+        if in_pairs.or(in_address) != Some(username) || mysql_users::has_specific_hosts(rotation) {
             return Ok(());
         }
         Err(Error::field("username", "the connection logs in as this user, and would lose its access: use rotate-root"))
@@ -213,8 +260,12 @@ pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
     Ok(Response { warnings, ..response })
 }
 
-/// Deletes a connection. Its users stay until their leases end; removing them then needs a connection of the same name.
-pub(super) async fn delete(call: Call<'_>, name: &str) -> Result<Response> {
+/// Deletes a connection. Its users stay until their leases end.
+pub(super) async fn delete(mut call: Call<'_>, name: &str) -> Result<Response> {
+    if call.txn.get(&connection_key(name)).await?.is_some() {
+        let login = load(call.txn, name).await?;
+        deleted_settings::keep(&mut call, &connection_key(name), &login);
+    }
     call.txn.delete(&connection_key(name));
     call.txn.delete(&root_password_key(name));
     call.kept.forget(name);
@@ -248,7 +299,9 @@ pub(super) async fn reload(call: Call<'_>, plugin: &str) -> Result<Response> {
 /// Stores a connection. Logs in to the database first, unless `verify_connection` is false.
 pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     let request = call.request;
-    let before: Connection = json::get(call.txn, &connection_key(name)).await?.unwrap_or_default();
+    let before: Option<Connection> = json::get(call.txn, &connection_key(name)).await?;
+    let before = before.unwrap_or(Connection { defaults_to_tls: true, ..Connection::default() });
+    let user_before = (before.url.clone(), before.username.clone());
     let mut root: RootPassword = json::get(call.txn, &root_password_key(name)).await?.unwrap_or_default();
     let kind = statements::required_text(request, "plugin_name", &before.kind)?;
     let kind = sessions::find_kind(&kind)?;
@@ -291,7 +344,12 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         other,
         sends_settings: true,
         is_unverified: request.flag(VERIFY.name)?.map_or(before.is_unverified, |verifies| !verifies),
+        defaults_to_tls: before.defaults_to_tls,
     };
+    let is_new_user = (&user_before.0, &user_before.1) != (&connection.url, &connection.username);
+    if connection.implies_tls() {
+        call.txn.need_version(TLS_DEFAULT_VERSION);
+    }
     if let Some(message) = connection.unsupported_options_message().filter(|_| connection.url != before.url) {
         return Err(Error::field("connection_url", &message));
     }
@@ -308,8 +366,10 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     }
     let opening = ConnectionLogin { name: name.to_string(), connection, root };
     if !opening.connection.is_unverified && call.told.is_none() {
-        return Ok(Effect::Ask(super::creds::to_json(&Verification { login: opening, keeps_password })?));
+        let verification = Verification { login: opening, keeps_password, is_new_user };
+        return Ok(Effect::Ask(json!(Question::Verify(Box::new(verification)))));
     }
+    call.txn.delete(&deleted_settings::storage_key(&connection_key(name)));
     json::put(call.txn, &connection_key(name), &opening.connection);
     json::put(call.txn, &root_password_key(name), &opening.root);
     let has_password = statements::redact_url(&opening.connection.url) != opening.connection.url;

@@ -10,7 +10,7 @@ use super::config::{self, Connection, RootPassword};
 use super::leased_user::{GRACE, LeasedUser};
 use super::role::{self, Role, StaticPassword, StaticRole};
 use super::sessions::{self, Command, DatabaseError, DatabaseKind};
-use super::{mongodb, mysql, statements};
+use super::{mongodb, mysql, mysql_users, statements};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::rotation::root_password::{self, RootAccount, RootRotation};
 use holdfast_backend::rotation::static_password::{StaticAccount, StaticRotation};
@@ -22,9 +22,12 @@ use holdfast_backend::{
 use holdfast_base::runtime::UnixTime;
 
 #[derive(Debug, Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "a request has one task")]
 pub(super) enum DatabaseTask {
     Create {
         user: LeasedUser,
+        #[serde(default)]
+        role: String,
         password: String,
         creation: Vec<String>,
         /// TTL of the lease; 0 for the mount's default.
@@ -62,7 +65,7 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
     let (kind, template) = (sessions::find_kind(&connection.kind)?, &connection.username_template);
     if kind.protocol == sessions::Protocol::Mysql
         && statements::are_blank(&role.revocation)
-        && mysql::has_specific_hosts(&role.creation)
+        && mysql_users::has_specific_hosts(&role.creation)
     {
         let text =
             "creation_statements create users for hosts other than '%': add revocation_statements to remove them";
@@ -74,20 +77,28 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
     let display_name = call.caller.map_or("", |caller| caller.display_name.as_str());
     let life = if role.ttl.is_zero() { call.default_lease } else { role.ttl };
     let life = life.min(min_nonzero(role.max_ttl, call.max_lease));
+    let generate_username =
+        || statements::generate_username(kind, template, call.entropy, display_name, name, call.now);
+    let (username, is_mysql) = (generate_username()?, kind.protocol == sessions::Protocol::Mysql);
     let user = LeasedUser {
-        username: statements::generate_username(kind, template, call.entropy, display_name, name, call.now)?,
+        // `truncate` can cut the random part off a long name.
+        may_be_shared: Some(!template.is_empty() && username == generate_username()?),
+        username,
         database: role.database,
         revocation: role.revocation,
         renewal: role.renewal,
-        hosts: if kind.protocol == sessions::Protocol::Mysql { mysql::named_hosts(&role.creation) } else { Vec::new() },
+        hosts: if is_mysql { mysql_users::named_hosts(&role.creation) } else { Vec::new() },
+        has_unknown_hosts: is_mysql && !mysql_users::creates_user(&role.creation),
         auth_databases: mongodb::user_databases(&[&role.creation]),
-        may_define_objects: kind.protocol == sessions::Protocol::Mysql && mysql::grants_definitions(&role.creation),
+        may_define_objects: is_mysql && mysql_users::grants_definitions(&role.creation),
+        servers: connection.servers(),
     };
     let policy = if role.password_policy.is_empty() { connection.password_policy } else { role.password_policy };
     let password = passwords::generate_offloaded(call.txn, &policy, call.entropy, call.offload).await?;
     let (creation, max_ttl, until) = (role.creation, role.max_ttl, call.now.plus(life));
     Ok(Effect::Act(ExternalIntent(to_json(&DatabaseTask::Create {
         user,
+        role: name.to_string(),
         password,
         creation,
         ttl: life,
@@ -152,7 +163,7 @@ impl DatabaseTask {
     /// Makes the change in the database. A user is created once; a rotation may run again.
     pub async fn execute(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
         match self {
-            DatabaseTask::Create { user, password, creation, ttl, max_ttl, until } => {
+            DatabaseTask::Create { user, password, creation, ttl, max_ttl, until, .. } => {
                 let (name, until) = (user.username.clone(), until.plus(GRACE).rfc3339());
                 let connection = config::load(outside.data, &user.database).await?.connection;
                 let kind = sessions::find_kind(&connection.kind)?;
@@ -162,18 +173,14 @@ impl DatabaseTask {
                 let done = if kind.protocol == sessions::Protocol::Mongodb {
                     let statement = &mongodb::Statement::parse_creation(&creation)?;
                     let command = mongodb::UserCommand::Create { user: &name, password: &password, statement };
-                    sessions::run_command(outside, &user.database, Command::Mongodb(command)).await
+                    sessions::run_command(outside, &user.database, Command::Mongodb(command)).await.map(drop)
                 } else {
                     sessions::run_statements(outside, &user.database, |_| {
                         statements::fill_placeholders(&creation, &values)
                     })
                     .await
                 };
-                let (template, entropy) = (&connection.username_template, &outside.runtime.entropy);
-                if matches!(done, Err(DatabaseError::Exists(_)))
-                    && statements::repeats_usernames(kind, template, entropy, outside.now)?
-                {
-                    // Any other error would be undone, which removes the user of another lease.
+                if matches!(done, Err(DatabaseError::Exists(_))) && user.may_be_shared == Some(true) {
                     return Err(Error::Unavailable(format!(
                         "the database user {name:?} exists already: revoke its lease, or add a random part to \
                          username_template"
@@ -195,7 +202,9 @@ impl DatabaseTask {
     /// because its statement may still reach the database.
     pub async fn undo(self, outside: &mut ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
         match self {
-            DatabaseTask::Create { user, .. } => user.revoke(outside).await.map(|()| Vec::new()),
+            DatabaseTask::Create { user, role, .. } => {
+                user.with_present_role(&role, outside.data).await?.roll_back(outside).await.map(|()| Vec::new())
+            }
             DatabaseTask::RotateRoot { database, rotation } => {
                 root_password::resume::<Connection>(outside, &database, rotation.as_ref()).await
             }
@@ -218,7 +227,18 @@ impl RootAccount for Connection {
     }
 
     async fn set_password(&self, outside: &mut ExternalContext<'_>, name: &str, password: &str) -> Result<()> {
-        set_password(outside, name, self, &self.username, &self.root_rotation, password).await?;
+        let is_mysql = sessions::find_kind(&self.kind)?.protocol == sessions::Protocol::Mysql;
+        if is_mysql && statements::are_blank(&self.root_rotation) {
+            let own = sessions::run_command(outside, name, Command::Query(mysql_users::OWN_ACCOUNT)).await;
+            // Nothing has changed yet.
+            let own = own.map_err(|failure| Error::Unavailable(Error::from(failure).to_string()))?.concat();
+            let (user, host) = own.rsplit_once('@').ok_or_else(|| Error::invalid("the database names no account"))?;
+            let usual = mysql::KIND.set_password.replace("'%'", &format!("'{}'", mysql::quote(host)));
+            set_password(outside, name, self, user, PasswordStatements::Default(&usual), password).await?;
+        } else {
+            set_password(outside, name, self, &self.username, PasswordStatements::Own(&self.root_rotation), password)
+                .await?;
+        }
         outside.kept.forget(name);
         Ok(())
     }
@@ -243,7 +263,15 @@ impl StaticAccount for StaticRole {
 
     async fn set_password(&self, outside: &mut ExternalContext<'_>, password: &str) -> Result<()> {
         let connection = config::load(outside.data, &self.database).await?.connection;
-        set_password(outside, &self.database, &connection, &self.username, &self.rotation, password).await
+        set_password(
+            outside,
+            &self.database,
+            &connection,
+            &self.username,
+            PasswordStatements::Own(&self.rotation),
+            password,
+        )
+        .await
     }
 
     async fn accepts_login(&self, outside: &mut ExternalContext<'_>, password: &str) -> Result<bool> {
@@ -257,9 +285,12 @@ async fn accepts_login(outside: &mut ExternalContext<'_>, role: &StaticRole, pas
     let found = found.filter(|found| found.has_password_placeholder() && found.url.contains("{{username}}"));
     let Some(mut connection) = found else { return Ok(false) };
     connection.username.clone_from(&role.username);
+    if connection.kind == mongodb::KIND.name {
+        connection = mongodb::for_static_user(connection);
+    }
     let root = RootPassword { password: password.to_string(), ..RootPassword::default() };
     let login = config::ConnectionLogin { name: role.database.clone(), connection, root };
-    Ok(sessions::verify_connection(outside.runtime, &login).await.is_ok())
+    Ok(sessions::verify_connection(outside.runtime, &login, false).await.is_ok())
 }
 
 /// Returns the password for a statement, between single quotes: as a hash if the connection requires it, otherwise with
@@ -271,15 +302,27 @@ fn password_literal(kind: &DatabaseKind, connection: &Connection, password: &str
     }
 }
 
+#[derive(Clone, Copy)]
+enum PasswordStatements<'a> {
+    /// Those of an operator; blank for the default of the database.
+    Own(&'a [String]),
+    /// Takes the place of that default.
+    Default(&'a str),
+}
+
 async fn set_password(
     outside: &mut ExternalContext<'_>,
     database: &str,
     connection: &Connection,
     username: &str,
-    own: &[String],
+    chosen: PasswordStatements<'_>,
     password: &str,
 ) -> Result<()> {
     let kind = sessions::find_kind(&connection.kind)?;
+    let (own, usual) = match chosen {
+        PasswordStatements::Own(own) => (own, kind.set_password),
+        PasswordStatements::Default(usual) => (&[][..], usual),
+    };
     if kind.protocol == sessions::Protocol::Mongodb {
         let command = Command::Mongodb(mongodb::UserCommand::SetPassword { user: username, password });
         return sessions::run_fenced(outside, database, command)
@@ -290,7 +333,7 @@ async fn set_password(
     let (name, literal) =
         (statements::safe_username(kind, username, own)?, password_literal(kind, connection, password));
     let values = [("name", &*name), ("username", &*name), ("password", &*literal)];
-    let text = statements::fill_statements_or_default(own, kind.set_password, &values);
+    let text = statements::fill_statements_or_default(own, usual, &values);
     let text = text.map_err(|failure| redact_error(failure, &literal))?;
     if text.is_empty() {
         return Err(Error::invalid("the rotation statements are empty, so the database would not get the password"));

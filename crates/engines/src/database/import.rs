@@ -7,8 +7,8 @@ use super::config::{self, Connection, RootPassword};
 use super::creds;
 use super::leased_user::LeasedUser;
 use super::role::{self, StaticPassword, StaticRole};
-use super::{Database, mongodb, mysql, statements};
-use holdfast_backend::import::kinds::{Kind, Transfer, named};
+use super::{Database, mongodb, mysql_users, statements};
+use holdfast_backend::import::kinds::{Caveat, Kind, Transfer, named, text};
 use holdfast_backend::import::{
     Draft, ForeignLease, Import, ImportError, ImportResult, Importer, Object, ROOT_ROTATION, STRAY_CONNECTION_DETAILS,
 };
@@ -29,6 +29,16 @@ pub(super) const KINDS: &[Kind] = &[
         transfer: Transfer::ByHand("the API gives no password: write the connection, with an account of its own"),
         ignored: STRAY_CONNECTION_DETAILS,
         optional: &["verify_connection"],
+        caveats: &[
+            Caveat {
+                applies: |data| as_new_connection(data).implies_tls(),
+                advice: "a connection to another host does not verify TLS. A new one does, unless its URL says otherwise",
+            },
+            Caveat {
+                applies: |data| text(data, "plugin_name").starts_with("mysql"),
+                advice: "the connection's user needs PROCESS and CONNECTION_ADMIN, or leases stay while sessions may be open",
+            },
+        ],
         ..named("config", "connections")
     },
     Kind { defaults: &[("credential_type", "password")], ..named("roles", "roles") },
@@ -41,6 +51,13 @@ pub(super) const KINDS: &[Kind] = &[
         ..named("static-roles", "roles")
     },
 ];
+
+/// Returns the connection that a first write of these fields would create. A read has the URL among its details.
+fn as_new_connection(data: &serde_json::Map<String, serde_json::Value>) -> super::config::Connection {
+    let details = data.get("connection_details").and_then(|details| details.as_object()).unwrap_or(data);
+    let (kind, url) = (text(data, "plugin_name").into(), text(details, "connection_url").into());
+    super::config::Connection { kind, url, defaults_to_tls: true, ..Default::default() }
+}
 
 impl Importer for Database {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {
@@ -84,8 +101,9 @@ impl Importer for Database {
             auth_databases: mongodb::user_databases(&[&creation, &revocation]),
             revocation,
             renewal: statements::parse_statements(&request, "renew_statements")?.unwrap_or_default(),
-            hosts: Vec::new(),
-            may_define_objects: mysql::grants_definitions(&creation),
+            hosts: mysql_users::named_hosts(&creation),
+            may_define_objects: mysql_users::grants_definitions(&creation),
+            ..LeasedUser::default()
         };
         if user.username.is_empty() || user.database.is_empty() {
             return Err(ImportError::unusable("the lease names no user or no connection"));
@@ -115,7 +133,7 @@ fn draft_connection(import: &Import<'_>, name: &str, stored: Object) -> ImportRe
     let (mut draft, key) = (Draft::default(), config::connection_key(name));
     import.write_to_draft(&mut draft, &Database, &format!("config/{name}"), fields)?;
     // The endpoint would look for the policy, which is not a record of this mount.
-    let connection = Connection { password_policy, ..draft.get_json(&key)? };
+    let connection = Connection { password_policy, defaults_to_tls: false, ..draft.get_json(&key)? };
     json::put(&mut draft, &key, &connection);
     Ok(draft)
 }

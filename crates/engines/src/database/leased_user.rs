@@ -5,17 +5,21 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::config::{self, Connection};
+use super::mongodb::{self, UserCommand};
+use super::role::{self, Role};
 use super::sessions::{self, Command, DatabaseError, DatabaseKind, Protocol};
-use super::{config, mongodb, mysql, postgres, statements};
-use holdfast_backend::ExternalContext;
-use holdfast_backend::logical::Result;
+use super::{mysql_users, postgres, statements};
+use crate::template::log_kept_user;
+use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::{ExternalContext, MountTxn, json};
 use holdfast_base::runtime::UnixTime;
 
 /// Extra time that a user may log in after the lease ends, because the database's clock may differ.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
 
-/// A leased user, with all that is needed to renew and to remove it, even if the role was changed or deleted.
-#[derive(Debug, Serialize, Deserialize)]
+/// A leased user, with all that is needed to renew and to remove it, even if the role was deleted.
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct LeasedUser {
     pub database: String,
     pub username: String,
@@ -24,82 +28,110 @@ pub(super) struct LeasedUser {
     /// The hosts of MySQL that the creation statements name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
-    /// Whether the creation statements let a user of MariaDB define objects. Only then is the slow search for them needed.
+    /// Whether the user of MySQL may be at other hosts, as after a creation by a procedure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_unknown_hosts: bool,
+    /// Whether the creation statements let a user of MySQL define objects. Only then is the slow search for them needed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_define_objects: bool,
     /// The databases of MongoDB in which the user may exist. Only an imported lease has several, or none.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub auth_databases: BTreeSet<String>,
+    /// The servers of the connection at the creation; empty for an imported lease, and for one from before 0.6.0.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub servers: String,
+    /// Whether the name has no random part, so that the role's own statements may let several leases share the user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub may_be_shared: Option<bool>,
 }
 
 impl LeasedUser {
-    /// Removes the user. Succeeds if the user does not exist. If the database refuses the removal, the user loses its
+    /// Takes the statements of the role, unless it is gone or names another connection.
+    pub async fn with_present_role(mut self, name: &str, txn: &mut dyn MountTxn) -> Result<LeasedUser> {
+        let role: Option<Role> = json::get(txn, &role::role_key(name)).await?;
+        if let Some(role) = role.filter(|role| role.database == self.database) {
+            self.has_unknown_hosts |= self.servers.is_empty() && !mysql_users::creates_user(&role.creation);
+            self.may_define_objects |= mysql_users::grants_definitions(&role.creation);
+            (self.revocation, self.renewal) = (role.revocation, role.renewal);
+        }
+        Ok(self)
+    }
+
+    /// Removes the user of a failed creation. Nobody has its password, so a doubt about its absence does not matter.
+    pub async fn roll_back(self, outside: &mut ExternalContext<'_>) -> Result<()> {
+        let connection = config::load_for_revocation(outside.data, &self.database).await?.connection;
+        if self.may_be_shared(&connection, outside)? {
+            log_kept_user(outside.mount, &self.username);
+            return Ok(());
+        }
+        LeasedUser { servers: String::new(), has_unknown_hosts: false, ..self }.revoke(outside).await
+    }
+
+    /// Removes the user, or makes sure that it does not exist. If the database refuses the removal, the user loses its
     /// access anyway, and the error keeps the lease for a later attempt.
-    pub async fn revoke(&self, outside: &mut ExternalContext<'_>) -> Result<()> {
-        let connection = config::load(outside.data, &self.database).await?.connection;
-        let (kind, template) = (sessions::find_kind(&connection.kind)?, &connection.username_template);
-        // With such a template, the role's own statements may let several leases share one user.
-        let may_be_shared = !template.is_empty()
-            && statements::repeats_usernames(kind, template, &outside.runtime.entropy, outside.now) == Ok(true);
-        let ignores_user = !statements::are_blank(&self.revocation)
-            && !self
-                .revocation
-                .iter()
-                .flat_map(|text| statements::decode_statements(text))
-                .any(|text| text.contains("{{"));
-        let may_stay = may_be_shared || ignores_user;
-        Ok(match kind.protocol {
+    pub async fn revoke(mut self, outside: &mut ExternalContext<'_>) -> Result<()> {
+        let connection = config::load_for_revocation(outside.data, &self.database).await?.connection;
+        let may_stay = self.may_be_shared(&connection, outside)?;
+        let protocol = sessions::find_kind(&connection.kind)?.protocol;
+        let has_moved = !self.servers.is_empty() && self.servers != connection.servers();
+        let must_search = has_moved || protocol == Protocol::Mysql && self.has_unknown_hosts;
+        if must_search && !may_stay && !self.locate(outside, protocol).await? && has_moved {
+            return Err(Error::invalid(format!(
+                "the user {:?} was created at {}, and does not exist at {}: remove it there, and revoke the lease with -force",
+                self.username,
+                self.servers,
+                connection.servers()
+            )));
+        }
+        Ok(match protocol {
             Protocol::Postgres => self.revoke_at_postgres(outside, may_stay).await,
             Protocol::Mysql => self.revoke_at_mysql(outside, may_stay).await,
-            Protocol::Mongodb => self.revoke_at_mongodb(outside).await,
+            Protocol::Mongodb => self.revoke_at_mongodb(outside, may_stay).await,
         }?)
     }
 
-    /// Returns whether a step that ends access has succeeded. Only logs a refusal, because a retry would not help.
-    fn tolerate_refusal(&self, step: Result<(), DatabaseError>) -> Result<bool, DatabaseError> {
-        match step {
-            Err(DatabaseError::Missing(_)) => Ok(false),
-            Err(failure) if failure.is_refusal() => {
-                tracing::warn!(
-                    database = self.database,
-                    user = self.username,
-                    ?failure,
-                    "could not lock a revoked database user or end its sessions: they may keep rights until they close"
-                );
-                Ok(false)
-            }
-            step => step.map(|()| true),
-        }
+    fn may_be_shared(&self, connection: &Connection, outside: &ExternalContext<'_>) -> Result<bool> {
+        let (kind, template) = (sessions::find_kind(&connection.kind)?, &connection.username_template);
+        let repeats = || statements::repeats_usernames(kind, template, &outside.runtime.entropy, outside.now);
+        Ok(self.may_be_shared.unwrap_or_else(|| repeats() == Ok(true)))
     }
 
-    /// Returns false if the default statement must run: the role has no statements, or they report a missing object. That
-    /// may be the user, which an earlier attempt has removed.
-    async fn run_own_revocation(
-        &self,
-        outside: &mut ExternalContext<'_>,
-        prelude: &str,
-    ) -> Result<bool, DatabaseError> {
-        if statements::are_blank(&self.revocation) {
-            return Ok(false);
-        }
-        match self.run(outside, &[&[prelude.to_string()], &self.revocation[..]].concat()).await {
-            Err(DatabaseError::Missing(_)) => Ok(false),
-            done => done.map(|()| true),
-        }
+    /// Returns whether the user exists, and learns its hosts at MySQL.
+    async fn locate(&mut self, outside: &mut ExternalContext<'_>, protocol: Protocol) -> Result<bool, DatabaseError> {
+        let user = self.username.as_str();
+        let places = match protocol {
+            Protocol::Postgres => self.send(outside, Command::Query(&postgres::find_user_query(user))).await?,
+            Protocol::Mongodb => self.send(outside, Command::Mongodb(UserCommand::Find { user })).await?,
+            Protocol::Mysql => match self.send(outside, Command::Query(&mysql_users::hosts_query(user))).await {
+                Err(failure) if failure.is_refusal() => self.lock_at_mysql(outside).await?,
+                hosts => {
+                    self.has_unknown_hosts = false;
+                    hosts?
+                }
+            },
+        };
+        let exists = !places.is_empty();
+        self.has_unknown_hosts &= !exists;
+        self.hosts.extend(places);
+        Ok(exists)
     }
 
     /// MongoDB itself refuses the further commands of the user's sessions.
-    async fn revoke_at_mongodb(&self, outside: &mut ExternalContext<'_>) -> Result<(), DatabaseError> {
+    async fn revoke_at_mongodb(&self, outside: &mut ExternalContext<'_>, may_stay: bool) -> Result<(), DatabaseError> {
+        let user = self.username.as_str();
         let known = [self.auth_databases.clone(), mongodb::user_databases(&[&self.revocation])];
-        let databases =
+        let mut databases =
             known.into_iter().find(|names| !names.is_empty()).unwrap_or_else(|| [mongodb::ADMIN.into()].into());
+        // The role of an imported lease may have changed since the creation. A fixed name may belong to a stranger elsewhere.
+        if self.servers.is_empty() && !may_stay {
+            databases.extend(self.send(outside, Command::Mongodb(UserCommand::Find { user })).await?);
+        }
         let mut outcome = Ok(());
         for database in &databases {
-            let command = mongodb::UserCommand::Drop { user: &self.username, database };
-            match sessions::run_command(outside, &self.database, Command::Mongodb(command)).await {
+            match self.send(outside, Command::Mongodb(UserCommand::Drop { user, database })).await {
                 Err(DatabaseError::Missing(_)) => {}
                 Err(failure) if failure.is_refusal() => outcome = Err(failure),
-                done => return done,
+                done => return done.map(drop),
             }
         }
         outcome
@@ -107,13 +139,19 @@ impl LeasedUser {
 
     async fn revoke_at_postgres(&self, outside: &mut ExternalContext<'_>, may_stay: bool) -> Result<(), DatabaseError> {
         // Sessions outlive `DROP ROLE`, and the connection's user cannot end them afterwards.
-        let locks_first = !may_stay && !statements::are_blank(&self.revocation);
+        let has_own = !statements::are_blank(&self.revocation);
+        let locks_first = has_own && !may_stay;
         let is_locked = locks_first && self.tolerate_refusal(self.lock_at_postgres(outside).await)?;
-        let removed =
-            match self.run_own_revocation(outside, if is_locked { postgres::LIMIT_LOCK_WAIT } else { "" }).await {
-                Ok(false) => self.run(outside, &[postgres::DROP_USER.into()]).await,
-                done => done.map(drop),
-            };
+        let prelude = [if is_locked { postgres::LIMIT_LOCK_WAIT } else { "" }.to_string()];
+        let removed = match has_own {
+            true => Some(self.run(outside, &[&prelude, &self.revocation[..]].concat()).await),
+            false => None,
+        };
+        let removed = match removed {
+            // The missing object may be the user, which an earlier attempt has removed.
+            None | Some(Err(DatabaseError::Missing(_))) => self.run(outside, &[postgres::DROP_USER.into()]).await,
+            Some(done) => done,
+        };
         if !locks_first && removed.as_ref().is_err_and(DatabaseError::is_refusal) {
             self.tolerate_refusal(self.lock_at_postgres(outside).await)?;
         }
@@ -131,92 +169,133 @@ impl LeasedUser {
         self.run(outside, &[end_sessions]).await
     }
 
-    async fn revoke_at_mysql(&self, outside: &mut ExternalContext<'_>, may_stay: bool) -> Result<(), DatabaseError> {
-        let removed = match self.run_own_revocation(outside, "").await {
-            Ok(true) if may_stay => return Ok(()),
-            Ok(false) if !may_stay && self.lock_mariadb_definer(outside).await? => return Ok(()),
-            Ok(false) => self.run_at_mysql_hosts(outside, mysql::DROP_USER).await,
-            done => done.map(drop),
-        };
-        self.tolerate_refusal(match &removed {
-            Ok(()) => self.end_mysql_sessions(outside).await,
-            Err(failure) if failure.is_refusal() => self.lock_at_mysql(outside).await,
-            Err(_) => return removed,
-        })?;
-        removed
-    }
-
-    /// Returns whether the user must stay for its objects, and has lost its access.
-    async fn lock_mariadb_definer(&self, outside: &mut ExternalContext<'_>) -> Result<bool, DatabaseError> {
-        if !self.may_define_objects {
-            return Ok(false);
-        }
-        let search = Command::RequireNoMariadbObjects { user: &self.username };
-        match sessions::run_command(outside, &self.database, search).await {
-            Err(DatabaseError::Exists(reason)) => {
+    /// Returns whether a lock has succeeded. A connection's user that may only call procedures relies on the role's statements.
+    fn tolerate_refusal(&self, step: Result<(), DatabaseError>) -> Result<bool, DatabaseError> {
+        match step {
+            Err(DatabaseError::Missing(_)) => Ok(false),
+            Err(failure) if failure.is_refusal() => {
                 tracing::warn!(
                     database = self.database,
                     user = self.username,
-                    reason,
-                    "locking a revoked database user instead of dropping it"
+                    ?failure,
+                    "could not lock a revoked database user, relying on the revocation statements"
                 );
-                self.tolerate_refusal(self.lock_at_mysql(outside).await)
+                Ok(false)
             }
-            Err(failure) if !failure.is_refusal() => Err(failure),
-            _ => Ok(false),
+            step => step.map(|()| true),
         }
     }
 
-    async fn lock_at_mysql(&self, outside: &mut ExternalContext<'_>) -> Result<(), DatabaseError> {
-        let locked = async {
-            self.run_at_mysql_hosts(outside, mysql::LOCK_USER).await?;
-            self.end_mysql_sessions(outside).await?;
-            self.run(outside, &[mysql::REQUIRE_PROCESS_PRIVILEGE.into()]).await
+    async fn revoke_at_mysql(&self, outside: &mut ExternalContext<'_>, may_stay: bool) -> Result<(), DatabaseError> {
+        let removed = match self.remove_at_mysql(outside).await {
+            Ok(MysqlRemoval::ByOwnStatements) if may_stay => return Ok(()),
+            Err(failure) if !failure.is_refusal() => return Err(failure),
+            removed => removed,
         };
-        match locked.await {
-            // A last resort: it breaks the user's views, and a session keeps its rights to its current database.
-            Err(failure) if failure.is_refusal() => {
-                self.run_at_mysql_hosts(outside, mysql::REVOKE_RIGHTS).await.and(Err(failure))
+        let locked = match removed {
+            Ok(MysqlRemoval::Dropped) => Ok(()),
+            _ => self.lock_at_mysql(outside).await.map(drop),
+        };
+        let locked = match (&removed, locked) {
+            (Ok(MysqlRemoval::ByOwnStatements), locked) => self.tolerate_refusal(locked).map(drop),
+            // A last resort, because it breaks the user's views.
+            (_, Err(failure)) if failure.is_refusal() => {
+                self.run_at_mysql_hosts(outside, mysql_users::REVOKE_RIGHTS).await.and(Err(failure))
             }
-            done => done,
+            (_, locked) => locked,
+        };
+        let ended = self.send(outside, Command::EndMysqlSessions { user: &self.username }).await;
+        removed.and(locked).and(ended.map(drop))
+    }
+
+    async fn remove_at_mysql(&self, outside: &mut ExternalContext<'_>) -> Result<MysqlRemoval, DatabaseError> {
+        if !statements::are_blank(&self.revocation) {
+            match self.run_removal(outside, &self.revocation, MysqlRemoval::ByOwnStatements).await {
+                // That may be the user, which an earlier attempt has removed.
+                Err(DatabaseError::Missing(_)) => {}
+                done => return done,
+            }
+        }
+        let drops: Vec<String> =
+            self.mysql_hosts().map(|host| mysql_users::at_host(mysql_users::DROP_USER, &host)).collect();
+        let removed = self.run_removal(outside, &drops, MysqlRemoval::Dropped).await?;
+        match self.has_unknown_hosts {
+            true => Err(DatabaseError::Refused(
+                "the host of the user is unknown: grant the connection's user SELECT on mysql.user, or add \
+                 revocation_statements to the role"
+                    .into(),
+            )),
+            false => Ok(removed),
         }
     }
 
-    async fn end_mysql_sessions(&self, outside: &mut ExternalContext<'_>) -> Result<(), DatabaseError> {
-        sessions::run_command(outside, &self.database, Command::EndMysqlSessions { user: &self.username }).await
+    /// Returns `outcome`, unless the user must stay for its objects.
+    async fn run_removal(
+        &self,
+        outside: &mut ExternalContext<'_>,
+        statements: &[String],
+        outcome: MysqlRemoval,
+    ) -> Result<MysqlRemoval, DatabaseError> {
+        let statements = &statements::fill_placeholders(statements, &self.placeholders(""))?;
+        let definer = self.may_define_objects.then_some(self.username.as_str());
+        let reasons = self.send(outside, Command::RemoveMysqlUser { statements, definer }).await?;
+        let Some(reason) = reasons.first() else { return Ok(outcome) };
+        tracing::warn!(
+            database = self.database,
+            user = self.username,
+            reason,
+            "locking a revoked database user instead of dropping it"
+        );
+        Ok(MysqlRemoval::KeptAsDefiner)
     }
 
-    /// Runs a statement for each `{{host}}` at which the user may exist, and skips those at which it does not.
+    /// Returns the hosts at which the user exists.
+    async fn lock_at_mysql(&self, outside: &mut ExternalContext<'_>) -> Result<Vec<String>, DatabaseError> {
+        self.run_at_mysql_hosts(outside, mysql_users::LOCK_USER).await
+    }
+
+    /// Runs a statement for each `{{host}}` at which the user may exist, and returns those at which it does.
     async fn run_at_mysql_hosts(
         &self,
         outside: &mut ExternalContext<'_>,
         statement: &str,
-    ) -> Result<(), DatabaseError> {
-        let mut hosts = BTreeSet::from_iter(mysql::named_hosts(&self.revocation));
-        hosts.extend(self.hosts.iter().cloned().chain(["%".to_string()]));
-        for host in hosts {
-            match self.run(outside, &[statement.replace("{{host}}", &mysql::quote(&host))]).await {
-                // With `IF EXISTS`, this error has another cause.
-                Err(DatabaseError::Missing(_)) if statement == mysql::REVOKE_RIGHTS => {}
-                done => done?,
+    ) -> Result<Vec<String>, DatabaseError> {
+        let mut found = Vec::new();
+        for host in self.mysql_hosts() {
+            match self.run(outside, &[mysql_users::at_host(statement, &host)]).await {
+                Ok(()) => found.push(host),
+                Err(DatabaseError::Missing(_)) => {}
+                Err(failure) => return Err(failure),
             }
         }
-        Ok(())
+        Ok(found)
     }
 
-    async fn run(&self, outside: &mut ExternalContext<'_>, statements: &[String]) -> Result<(), DatabaseError> {
-        self.run_statements(outside, statements, |_| "", "").await
+    fn mysql_hosts(&self) -> std::collections::btree_set::IntoIter<String> {
+        let mut hosts = BTreeSet::from_iter(mysql_users::named_hosts(&self.revocation));
+        hosts.extend(self.hosts.iter().cloned().chain(["%".to_string()]));
+        hosts.into_iter()
     }
 
     /// Extends the time until which the user may log in.
     pub async fn renew(&self, outside: &mut ExternalContext<'_>, until: UnixTime) -> Result<()> {
         // As in Vault, MongoDB ignores the role's statements.
-        if !self.renewal.is_empty()
-            && config::load(outside.data, &self.database).await?.connection.kind == mongodb::KIND.name
-        {
+        if config::load(outside.data, &self.database).await?.connection.kind == mongodb::KIND.name {
             return Ok(());
         }
         Ok(self.run_statements(outside, &self.renewal, |kind| kind.renew, &until.plus(GRACE).rfc3339()).await?)
+    }
+
+    async fn send(
+        &self,
+        outside: &mut ExternalContext<'_>,
+        command: Command<'_>,
+    ) -> Result<Vec<String>, DatabaseError> {
+        sessions::run_command(outside, &self.database, command).await
+    }
+
+    async fn run(&self, outside: &mut ExternalContext<'_>, statements: &[String]) -> Result<(), DatabaseError> {
+        self.run_statements(outside, statements, |_| "", "").await
     }
 
     /// Runs the role's own statements, or the default of this kind of database.
@@ -227,10 +306,21 @@ impl LeasedUser {
         usual: fn(&DatabaseKind) -> &'static str,
         until: &str,
     ) -> Result<(), DatabaseError> {
-        let values = [("name", &*self.username), ("username", &*self.username), ("expiration", until)];
         sessions::run_statements(outside, &self.database, |kind| {
-            statements::fill_statements_or_default(own, usual(kind), &values)
+            statements::fill_statements_or_default(own, usual(kind), &self.placeholders(until))
         })
         .await
     }
+
+    fn placeholders<'a>(&'a self, until: &'a str) -> [(&'static str, &'a str); 3] {
+        [("name", &self.username), ("username", &self.username), ("expiration", until)]
+    }
+}
+
+#[derive(Clone, Copy)]
+enum MysqlRemoval {
+    Dropped,
+    /// The user may still exist.
+    ByOwnStatements,
+    KeptAsDefiner,
 }

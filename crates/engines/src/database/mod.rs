@@ -10,6 +10,7 @@ mod import;
 mod leased_user;
 pub mod mongodb;
 mod mysql;
+mod mysql_users;
 mod postgres;
 mod postgres_url;
 mod role;
@@ -20,6 +21,7 @@ mod statements;
 #[cfg(test)]
 mod tests;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use creds::DatabaseTask;
@@ -30,7 +32,7 @@ use holdfast_backend::objects::ObjectKind;
 use holdfast_backend::rotation::{self, static_password};
 use holdfast_backend::{
     Accounts, Backend, BoxResult, Call, Description, Effect, ExternalContext, ExternalIntent, ExternalResult, Leases,
-    MountTxn, Periodic, RecordWrite, RenewalLimits, json,
+    MountTxn, Periodic, RecordWrite, RenewalLimits, deleted_settings, json,
 };
 use holdfast_base::runtime::UnixTime;
 use leased_user::LeasedUser;
@@ -38,6 +40,12 @@ use leased_user::LeasedUser;
 pub use statements::redact_url;
 
 pub struct Database;
+
+#[derive(Serialize, Deserialize)]
+enum Question {
+    Verify(Box<config::Verification>),
+    HasOneHost { database: String, username: String },
+}
 
 /// Returns whether the connection or role at this path exists. Its storage key is the path.
 fn exists(call: Call<'_>) -> BoxResult<'_, bool> {
@@ -68,7 +76,7 @@ impl Backend for Database {
                 ("static-passwords/", ObjectKind::RotatedPasswords, "static-creds/"),
                 ("static-roles/", ObjectKind::Roles, "static-roles/"),
             ],
-            unnamed_records: &["locks/"],
+            unnamed_records: &["locks/", deleted_settings::FOLDER],
             importer: Some(&Database),
             migrated_objects: import::KINDS,
             ..Description::PLAIN
@@ -77,7 +85,12 @@ impl Backend for Database {
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(async move {
-            decode::<config::Verification>(question)?.run(outside).await?;
+            match decode(question)? {
+                Question::Verify(verification) => verification.run(outside).await?,
+                Question::HasOneHost { database, username } => {
+                    role::check_one_host(&database, &username, outside).await?
+                }
+            }
             Ok(Value::Bool(true))
         })
     }
@@ -120,6 +133,10 @@ impl Leases for DatabaseUsers {
         Ok(RenewalLimits { ttl, max_ttl, ..RenewalLimits::default() })
     }
 
+    async fn with_present_role(&self, secret: LeasedUser, name: &str, txn: &mut dyn MountTxn) -> Result<LeasedUser> {
+        secret.with_present_role(name, txn).await
+    }
+
     async fn renew(&self, secret: LeasedUser, until: UnixTime, mut outside: ExternalContext<'_>) -> Result<()> {
         secret.renew(&mut outside, until).await
     }
@@ -135,7 +152,13 @@ impl Leases for DatabaseUsers {
 
 impl Periodic for Database {
     fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
-        Box::pin(static_password::is_idle(call))
+        Box::pin(async move {
+            Ok(deleted_settings::are_none_left(call.txn).await? && static_password::is_idle(call).await?)
+        })
+    }
+
+    fn tick<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
+        Box::pin(deleted_settings::remove_next_unneeded(call, &DatabaseUsers))
     }
 
     fn due<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, Vec<ExternalIntent>> {

@@ -1,33 +1,24 @@
 //! MariaDB and MySQL. `mysql_common` encodes the packets. The drivers cannot use a connection that this server opened,
 //! so the few packets needed are exchanged here (client/server protocol: connection phase, text protocol).
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use mysql_common::io::ParseBuf;
 use mysql_common::packets::{AuthPlugin, AuthSwitchRequest, ErrPacket, HandshakePacket, HandshakeResponse, SslRequest};
 use mysql_common::proto::MySerialize;
-use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::config::Connection;
+use super::config::{Connection, Servers};
+use super::mysql_users;
 use super::sessions::{DatabaseError, DatabaseKind, Protocol, tls_files};
 use super::split::{Dialect, take_statement};
-use super::statements::{decode_statements, fill_login};
+use super::statements::{decode_url_part, fill_login};
 use holdfast_base::runtime::{Runtime, Stream};
 use holdfast_outbound::tls;
 
-/// MySQL refuses this for the definer of a view, trigger or routine, unless the connection's user has a special privilege.
-pub(super) const DROP_USER: &str = "DROP USER IF EXISTS '{{name}}'@'{{host}}'";
-pub(super) const LOCK_USER: &str = "ALTER USER IF EXISTS '{{name}}'@'{{host}}' ACCOUNT LOCK";
-pub(super) const REVOKE_RIGHTS: &str = "REVOKE ALL PRIVILEGES, GRANT OPTION FROM '{{name}}'@'{{host}}'";
-
-/// Fails without the privilege `PROCESS`. The list of sessions then omits those of other users, and reports no error.
-pub(super) const REQUIRE_PROCESS_PRIVILEGE: &str = "SELECT count(*) FROM information_schema.innodb_trx";
-
-/// The highest `max_connections` of a server.
-const SESSIONS_MAX: usize = 100_000;
+/// The highest `max_connections` of a server. No result has more rows than there are sessions.
+const ROWS_MAX: usize = 100_000;
 
 pub(super) const KIND: DatabaseKind = DatabaseKind {
     name: "mysql-database-plugin",
@@ -78,7 +69,11 @@ pub(super) struct Session {
     next: u8,
     /// State of the session after the last result.
     status: StatusFlags,
-    is_mariadb: bool,
+    pub is_mariadb: bool,
+    /// Whether this session is known to have the privilege `PROCESS`.
+    pub sees_other_sessions: bool,
+    /// A session keeps the global privileges of its login, so a grant needs a new one.
+    pub lacks_privilege: bool,
 }
 
 /// Address and login of a server, from the connection string.
@@ -150,15 +145,24 @@ impl Session {
 
     /// Returns whether the server still answers.
     pub async fn is_open(&mut self) -> bool {
-        self.send_command(&[PING]).await.is_ok_and(|answer| answer.first() == Some(&0))
+        !self.lacks_privilege && self.send_command(&[PING]).await.is_ok_and(|answer| answer.first() == Some(&0))
     }
 
     /// Runs the statements one by one. If one fails, the earlier ones stay in effect, except within a transaction. No
     /// transaction stays open, because the next request would decide about its changes.
     pub async fn run(&mut self, statements: &str) -> Result<(), DatabaseError> {
-        match self.run_each(statements).await {
-            Ok(()) if self.status.contains(StatusFlags::SERVER_STATUS_IN_TRANS) => {
-                self.query("COMMIT").await.map_err(DatabaseError::after_changes)
+        self.run_sparing(statements, None).await.map(drop)
+    }
+
+    /// Like [`Session::run`], but skips each `DROP USER` while `definer` may have objects, and returns the reason.
+    pub async fn run_sparing(
+        &mut self,
+        statements: &str,
+        definer: Option<&str>,
+    ) -> Result<Option<String>, DatabaseError> {
+        match self.run_each(statements, definer).await {
+            Ok(reason) if self.status.contains(StatusFlags::SERVER_STATUS_IN_TRANS) => {
+                self.query("COMMIT").await.map(|_| reason).map_err(DatabaseError::after_changes)
             }
             // An error has no status, and a procedure may have begun a transaction.
             Err(failure) if failure.is_refusal() => self.query("ROLLBACK").await.and(Err(failure)),
@@ -170,72 +174,32 @@ impl Session {
         !self.status.contains(StatusFlags::SERVER_STATUS_NO_BACKSLASH_ESCAPES)
     }
 
-    async fn run_each(&mut self, mut statements: &str) -> Result<(), DatabaseError> {
-        let mut is_first = true;
-        loop {
-            let has_escapes = self.has_escapes();
-            let Some(statement) = take_statement(&mut statements, Dialect::Mysql { has_escapes }) else {
-                return Ok(());
-            };
-            self.query(statement).await.map_err(|failure| if is_first { failure } else { failure.after_changes() })?;
+    async fn run_each(&mut self, mut statements: &str, definer: Option<&str>) -> Result<Option<String>, DatabaseError> {
+        let (mut is_first, mut reason) = (true, None);
+        while let Some(statement) = take_statement(&mut statements, Dialect::Mysql { has_escapes: self.has_escapes() })
+        {
+            if let Some(user) = definer.filter(|_| mysql_users::begins_with(statement, ["DROP", "USER"])) {
+                reason = mysql_users::find_reason_to_keep(self, user).await?;
+                if reason.is_some() {
+                    continue;
+                }
+            }
+            let done = self.query_rows(statement, |_| {}).await;
+            done.map_err(|failure| if is_first { failure } else { failure.after_changes() })?;
             is_first = false;
         }
+        Ok(reason)
     }
 
-    /// Ends the sessions of a user, which outlive its removal and its lock.
-    pub async fn end_sessions_of(&mut self, user: &str) -> Result<(), DatabaseError> {
-        if self.is_mariadb {
-            return self.query(&format!("KILL USER '{}'@'%'", quote(user))).await;
-        }
-        // While a session runs a routine, the first table shows the definer instead of the user. The second table shows the
-        // user, but needs MySQL 8.0.22 with the performance schema.
-        let is_user = format!("CAST(user AS BINARY) = x'{}'", hex::encode(user));
-        let list = format!(
-            "SELECT id FROM information_schema.processlist WHERE {is_user} /*!80022 AND NOT @@performance_schema \
-             UNION SELECT id FROM performance_schema.processlist WHERE {is_user} */"
-        );
-        let mut ids = Vec::new();
-        self.query_rows(&list, |row| {
-            let id = ParseBuf(row).checked_eat_lenenc_str().filter(|_| ids.len() < SESSIONS_MAX);
-            ids.extend(id.and_then(|id| str::from_utf8(id).ok()?.parse::<u64>().ok()));
+    /// Runs one statement, and returns the first value of each row.
+    pub async fn query(&mut self, statement: &str) -> Result<Vec<String>, DatabaseError> {
+        let mut values = Vec::new();
+        self.query_rows(statement, |row| {
+            let value = ParseBuf(row).checked_eat_lenenc_str().filter(|it| values.len() < ROWS_MAX && it.len() <= 512);
+            values.extend(value.and_then(|value| str::from_utf8(value).ok()).map(String::from));
         })
         .await?;
-        for id in ids {
-            match self.query(&format!("KILL {id}")).await {
-                Err(DatabaseError::Missing(_)) => {}
-                done => done?,
-            }
-        }
-        Ok(())
-    }
-
-    /// Unlike MySQL, MariaDB drops a definer, whose objects then fail for all users. The search opens the file of each table,
-    /// so it has a time limit.
-    pub async fn require_no_objects_of(&mut self, user: &str) -> Result<(), DatabaseError> {
-        if !self.is_mariadb {
-            return Ok(());
-        }
-        let prefix = hex::encode(format!("{user}@"));
-        for (table, column) in
-            [("routines", "routine"), ("events", "event"), ("views", "table"), ("triggers", "event_object")]
-        {
-            let search = format!(
-                "SET STATEMENT max_statement_time = 2 FOR SELECT 1 FROM information_schema.{table} \
-                 WHERE {column}_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') \
-                 AND INSTR(CAST(definer AS BINARY), x'{prefix}') = 1 LIMIT 1"
-            );
-            let mut is_definer = false;
-            self.query_rows(&search, |_| is_definer = true).await?;
-            if is_definer {
-                return Err(DatabaseError::Exists(format!("the user has defined {table}")));
-            }
-        }
-        Ok(())
-    }
-
-    /// Runs one statement and skips its results.
-    async fn query(&mut self, statement: &str) -> Result<(), DatabaseError> {
-        self.query_rows(statement, |_| {}).await
+        Ok(values)
     }
 
     /// Runs one statement. A procedure has one result for each `SELECT`, and a last one for itself.
@@ -243,7 +207,7 @@ impl Session {
         let mut packet = self.send_command(&[&[QUERY], statement.as_bytes()].concat()).await?;
         loop {
             let status = match packet.split_first() {
-                Some((0xff, _)) => return Err(parse_error_packet(&packet)),
+                Some((0xff, _)) => return Err(parse_statement_error(&packet)),
                 // The status follows the number of changed rows and the last id.
                 Some((0, fields)) => {
                     let mut fields = ParseBuf(fields);
@@ -271,7 +235,7 @@ impl Session {
         loop {
             let packet = self.read_packet().await?;
             match packet[..] {
-                [0xff, ..] => return Err(parse_error_packet(&packet)),
+                [0xff, ..] => return Err(parse_statement_error(&packet)),
                 [0xfe, _, _, low, high] => return Ok(u16::from_le_bytes([low, high])),
                 _ => on_packet(&packet),
             }
@@ -324,7 +288,9 @@ async fn log_in(
         false => runtime.net.connect(&place.address).await,
     };
     let stream = stream.map_err(|error| DatabaseError::Unreachable(format!("{}: {error}", place.address)))?;
-    let mut wire = Session { stream, next: 0, status: StatusFlags::empty(), is_mariadb: false };
+    let status = StatusFlags::empty();
+    let mut wire =
+        Session { stream, next: 0, status, is_mariadb: false, sees_other_sessions: false, lacks_privilege: false };
     let hello = wire.read_packet().await?;
     if hello.first() == Some(&0xff) {
         return Err(parse_error_packet(&hello));
@@ -402,7 +368,7 @@ async fn log_in(
 
 /// Returns whether to start TLS. `tls` is the parameter of the connection string.
 fn wants_tls(connection: &Connection, tls: &str, can_tls: bool) -> Result<bool, DatabaseError> {
-    let may_be_plain = !connection.requires_tls();
+    let may_be_plain = !connection.requires_tls() && !connection.implies_tls();
     match tls {
         "false" | "0" if may_be_plain => Ok(false),
         "" if may_be_plain && !connection.tls_skip_verify => Ok(false),
@@ -410,6 +376,10 @@ fn wants_tls(connection: &Connection, tls: &str, can_tls: bool) -> Result<bool, 
         _ if can_tls => Ok(true),
         _ => Err(DatabaseError::Unreachable("the server does not support TLS".into())),
     }
+}
+
+pub(super) fn parse_servers(url: &str) -> Option<Servers> {
+    parse_dsn(url).ok().map(|place| Servers { addresses: vec![place.address], names_tls: !place.tls.is_empty() })
 }
 
 /// Returns the parameters of a connection string that restrict the login in a way that is not supported.
@@ -466,9 +436,9 @@ fn parse_dsn(url: &str) -> Result<ConnectTarget, String> {
     if last("allowNativePasswords").and_then(holdfast_base::flag::parse) == Some(false) {
         unsupported.push("allowNativePasswords");
     }
-    let decoded = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
     let settings = settings.filter(|(name, _)| !OF_CLIENTS.contains(name));
-    let settings = settings.map(|(name, value)| (name.to_string(), decoded(value))).collect();
+    let settings = settings.map(|(name, value)| Ok((name.to_string(), decode_url_part(&value.replace('+', " "))?)));
+    let settings = settings.collect::<Result<_, String>>().map_err(|reason| format!("connection_url: {reason}"))?;
     let has_port = address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     let address = match (kind, address) {
         ("unix", "") => "/tmp/mysql.sock".to_string(),
@@ -491,35 +461,18 @@ fn parse_dsn(url: &str) -> Result<ConnectTarget, String> {
     })
 }
 
-/// Returns whether the statements create users for hosts other than `%`. The default statement does
-/// not remove these users.
-pub(super) fn has_specific_hosts(statements: &[String]) -> bool {
-    named_hosts(statements).iter().any(|host| host != "%")
-}
-
-/// Returns whether the statements name a privilege with which a user can become the definer of an object.
-pub(super) fn grants_definitions(statements: &[String]) -> bool {
-    let is_privilege = |word: &str| matches!(word, "ALL" | "VIEW" | "ROUTINE" | "TRIGGER" | "EVENT");
-    let mut texts = statements.iter().flat_map(|text| decode_statements(text));
-    texts.any(|text| text.to_uppercase().split(|c: char| c.is_whitespace() || c == ',').any(is_privilege))
-}
-
-/// Returns the hosts that follow a placeholder in the statements.
-pub(super) fn named_hosts(statements: &[String]) -> Vec<String> {
-    let quotes = ['\'', '"', '`'];
-    let ends = |c: char| quotes.contains(&c) || c.is_whitespace() || c == ';';
-    let statements: Vec<String> = statements.iter().flat_map(|text| decode_statements(text)).collect();
-    let behind_names = statements.iter().flat_map(|text| text.split("}}").skip(1));
-    let hosts = behind_names.filter_map(|rest| rest.trim_start_matches(quotes).trim_start().strip_prefix('@'));
-    let hosts: BTreeSet<&str> =
-        hosts.filter_map(|host| host.trim_start().trim_start_matches(quotes).split(ends).next()).collect();
-    hosts.into_iter().map(String::from).collect()
-}
-
 fn serialize_packet(packet: &impl MySerialize) -> Vec<u8> {
     let mut bytes = Vec::new();
     packet.serialize(&mut bytes);
     bytes
+}
+
+/// After the login, "access denied" refuses a statement, such as a `REVOKE` beyond the user's own rights.
+fn parse_statement_error(packet: &[u8]) -> DatabaseError {
+    match parse_error_packet(packet) {
+        DatabaseError::Login(said) => DatabaseError::Refused(said),
+        failure => failure,
+    }
 }
 
 fn parse_error_packet(packet: &[u8]) -> DatabaseError {

@@ -104,6 +104,11 @@ DO $holdfast$ DECLARE who name := '{{name}}'; BEGIN \
 EXCEPTION WHEN raise_exception THEN NULL; \
 END $holdfast$";
 
+/// Generated names have no quotes or backslashes.
+pub(super) fn find_user_query(user: &str) -> String {
+    format!("SELECT rolname FROM pg_catalog.pg_roles WHERE rolname = '{}'", (KIND.quote)(user))
+}
+
 pub(super) const KIND: DatabaseKind = DatabaseKind {
     name: "postgresql-database-plugin",
     protocol: Protocol::Postgres,
@@ -151,6 +156,9 @@ impl Session {
         let mut target = parse(&connection.url).map_err(DatabaseError::Refused)?;
         for text in [&mut target.user, &mut target.password, &mut target.database] {
             *text = fill_login(text, &connection.username, password)?;
+        }
+        if connection.implies_tls() {
+            target.mode = SslMode::VerifyAuthority;
         }
         if !connection.sends_settings {
             target.settings.clear();
@@ -261,7 +269,7 @@ impl Session {
     }
 
     /// Runs statements, and returns the first value of their result; empty if there is none.
-    async fn query_first_value(&mut self, statements: &str) -> Result<String, DatabaseError> {
+    pub async fn query_first_value(&mut self, statements: &str) -> Result<String, DatabaseError> {
         let mut message = BytesMut::new();
         frontend::query(statements, &mut message).map_err(unreachable_error)?;
         self.write_message(&message).await?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use percent_encoding::percent_decode_str;
+use super::statements::decode_url_part;
 
 /// Address, login and settings from a connection string. Texts may contain `{{username}}` and `{{password}}`.
 #[derive(Debug, PartialEq, Eq)]
@@ -14,6 +14,8 @@ pub(super) struct ConnectTarget {
     pub password: String,
     pub database: String,
     pub mode: SslMode,
+    /// Whether the text has chosen `mode`.
+    pub names_mode: bool,
     /// PEM files: trusted certificates, and the client's certificate and key.
     pub ca_cert: Option<PathBuf>,
     pub client_cert: Option<PathBuf>,
@@ -62,7 +64,7 @@ pub(super) enum SslMode {
 pub(super) fn parse(text: &str) -> Result<ConnectTarget, String> {
     let url = text.strip_prefix("postgresql://").or(text.strip_prefix("postgres://"));
     let mut words = match url {
-        Some(url) => url_to_keywords(url),
+        Some(url) => url_to_keywords(url).map_err(|reason| format!("connection_url: {reason}"))?,
         None => parse_keywords(text).ok_or("connection_url: expected postgresql://... or host=...")?,
     };
     let mut take = |name: &str| words.remove(name).filter(|value| !value.is_empty());
@@ -70,6 +72,7 @@ pub(super) fn parse(text: &str) -> Result<ConnectTarget, String> {
     let trusts_system = ca_cert.as_deref() == Some("system");
     let mode = take("sslmode");
     let usual = if take("requiressl").as_deref() == Some("1") { "require" } else { "prefer" };
+    let names_mode = mode.is_some() || trusts_system || usual == "require";
     let mode = match mode.as_deref().unwrap_or(usual) {
         // Anybody can get a certificate from a public CA, so its name must be right.
         _ if trusts_system => SslMode::Verify,
@@ -118,6 +121,7 @@ pub(super) fn parse(text: &str) -> Result<ConnectTarget, String> {
         // `database` is the name in pgx.
         database: database.or(dbname).unwrap_or_default(),
         mode,
+        names_mode,
         ca_cert: ca_cert.filter(|_| !trusts_system).map(PathBuf::from),
         client_cert: take("sslcert").map(PathBuf::from),
         client_key: take("sslkey").map(PathBuf::from),
@@ -194,8 +198,7 @@ const HARMLESS: &[&str] = &[
 ];
 
 /// Returns the parts of a URL by the names of the matching keywords.
-fn url_to_keywords(url: &str) -> BTreeMap<String, String> {
-    let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+fn url_to_keywords(url: &str) -> Result<BTreeMap<String, String>, String> {
     let (place, settings) = url.split_once('?').unwrap_or((url, ""));
     let (place, database) = place.split_once('/').unwrap_or((place, ""));
     let (login, hosts) = place.rsplit_once('@').unwrap_or(("", place));
@@ -207,21 +210,22 @@ fn url_to_keywords(url: &str) -> BTreeMap<String, String> {
             Some((name, port)) if !port.ends_with(']') => (name, port),
             _ => (host, ""),
         };
-        names.push(decoded(name));
+        names.push(decode_url_part(name)?);
         ports.push(port);
     }
     let mut words: BTreeMap<String, String> = [
         ("host", names.join(",")),
         ("port", ports.join(",")),
-        ("user", decoded(user)),
-        ("password", decoded(password)),
-        ("dbname", decoded(database)),
+        ("user", decode_url_part(user)?),
+        ("password", decode_url_part(password)?),
+        ("dbname", decode_url_part(database)?),
     ]
     .map(|(name, value)| (name.to_string(), value))
     .into();
-    let settings = settings.split('&').filter_map(|setting| setting.split_once('='));
-    words.extend(settings.map(|(name, value)| (name.to_string(), decoded(value))));
-    words
+    for (name, value) in settings.split('&').filter_map(|setting| setting.split_once('=')) {
+        words.insert(name.to_string(), decode_url_part(value)?);
+    }
+    Ok(words)
 }
 
 /// Reads `name=value` pairs. A value may be in single quotes, with a backslash before a quote or a backslash.

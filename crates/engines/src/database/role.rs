@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::{config, creds, empty_effect, mysql, sessions, statements};
+use super::{Question, config, creds, empty_effect, mysql_users, sessions, statements};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::rotation::static_password::StaticRotation;
 pub(super) use holdfast_backend::rotation::static_password::{
     STATIC_ROLES, StaticPassword, static_password_key, static_role_key,
 };
 use holdfast_backend::rotation::timing::RotationTiming;
-use holdfast_backend::{Call, Effect, json};
+use holdfast_backend::{Call, Effect, ExternalContext, json};
 
 /// Storage prefix of the roles.
 pub(super) const ROLES: &str = "roles/";
@@ -183,7 +183,8 @@ async fn claim_user(call: &mut Call<'_>, role: &StaticRole) -> Result<()> {
         for (name, stored) in page {
             let other: StaticRole = json::decode(&static_role_key(&name), &stored)?;
             // In MySQL, the same name at another host is another user.
-            let names_host = mysql::has_specific_hosts(&role.rotation) || mysql::has_specific_hosts(&other.rotation);
+            let names_host =
+                mysql_users::has_specific_hosts(&role.rotation) || mysql_users::has_specific_hosts(&other.rotation);
             let is_same_host = !names_host || other.rotation == role.rotation;
             if other.database == role.database && other.username == role.username && is_same_host {
                 return Err(Error::field("username", &format!("this user has the static role {name:?} already")));
@@ -191,6 +192,21 @@ async fn claim_user(call: &mut Call<'_>, role: &StaticRole) -> Result<()> {
             after = name;
         }
     }
+}
+
+/// The default statement of MySQL changes the password only at the host `%`. Without the right to list the users, the
+/// connection cannot check that.
+pub(super) async fn check_one_host(database: &str, username: &str, mut outside: ExternalContext<'_>) -> Result<()> {
+    let query = mysql_users::hosts_query(username);
+    let hosts = match sessions::run_command(&mut outside, database, sessions::Command::Query(&query)).await {
+        Err(failure) if failure.is_refusal() => return Ok(()),
+        hosts => hosts?,
+    };
+    hosts.iter().find(|host| *host != "%").map_or(Ok(()), |host| {
+        let reason =
+            format!("this user would keep its password at the host {host:?}: name the hosts in rotation_statements");
+        Err(Error::field("username", &reason))
+    })
 }
 
 /// Stores a static role. Changes the password of a new role at once, so that only this server knows it.
@@ -215,6 +231,10 @@ pub(super) async fn write_static_role(mut call: Call<'_>, name: &str) -> Result<
     statements::safe_username(sessions::find_kind(&connection.kind)?, &role.username, &role.rotation)?;
     if role.database != before.database {
         connection.check_other_user(&role.username, &role.rotation)?;
+        let is_mysql = sessions::find_kind(&connection.kind)?.protocol == sessions::Protocol::Mysql;
+        if is_new && is_mysql && statements::are_blank(&role.rotation) && call.told.is_none() {
+            return Ok(Effect::Ask(json!(Question::HasOneHost { database: role.database, username: role.username })));
+        }
         claim_user(&mut call, &role).await?;
     }
     json::put(call.txn, &static_role_key(name), &role);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use super::config::{self, Connection, ConnectionLogin};
-use super::{mongodb, mysql, postgres};
+use super::{mongodb, mysql, mysql_users, postgres};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{ExternalContext, MountTxn};
 use holdfast_base::runtime::Runtime;
@@ -93,16 +93,24 @@ impl Session {
         tokio::time::timeout(PING, answers).await.unwrap_or(false)
     }
 
-    async fn run(&mut self, command: Command<'_>) -> Result<(), DatabaseError> {
+    /// Returns the values that the command has asked for.
+    async fn run(&mut self, command: Command<'_>) -> Result<Vec<String>, DatabaseError> {
+        let nothing = |()| Vec::new();
         match (self, command) {
-            (Session::Postgres(session), Command::Statements(statements)) => session.run(statements).await,
-            (Session::Mysql(session), Command::Statements(statements)) => session.run(statements).await,
-            (Session::Mysql(session), Command::EndMysqlSessions { user }) => session.end_sessions_of(user).await,
-            (Session::Mysql(session), Command::RequireNoMariadbObjects { user }) => {
-                session.require_no_objects_of(user).await
+            (Session::Postgres(session), Command::Statements(text)) => session.run(text).await.map(nothing),
+            (Session::Postgres(session), Command::Query(text)) => {
+                Ok(Vec::from_iter(Some(session.query_first_value(text).await?).filter(|value| !value.is_empty())))
+            }
+            (Session::Mysql(session), Command::Statements(text)) => session.run(text).await.map(nothing),
+            (Session::Mysql(session), Command::Query(text)) => session.query(text).await,
+            (Session::Mysql(session), Command::EndMysqlSessions { user }) => {
+                mysql_users::end_sessions(session, user).await.map(nothing)
+            }
+            (Session::Mysql(session), Command::RemoveMysqlUser { statements, definer }) => {
+                session.run_sparing(statements, definer).await.map(Vec::from_iter)
             }
             (Session::Mysql(session), Command::RequireMysqlEscapes) => {
-                session.has_escapes().then_some(()).ok_or_else(|| DatabaseError::Missing("backslash escapes".into()))
+                session.has_escapes().then(Vec::new).ok_or_else(|| DatabaseError::Missing("backslash escapes".into()))
             }
             (Session::Mongodb(session), Command::Mongodb(command)) => session.run(command).await,
             _ => Err(DatabaseError::Refused("the connection now leads to another kind of database".into())),
@@ -113,17 +121,20 @@ impl Session {
 #[derive(Clone, Copy)]
 pub(super) enum Command<'a> {
     Statements(&'a str),
+    /// Returns the first value of each row; at PostgreSQL, of the first row.
+    Query(&'a str),
     Mongodb(mongodb::UserCommand<'a>),
     /// MySQL has no single statement for this.
     EndMysqlSessions {
         user: &'a str,
     },
+    /// See [`mysql::Session::run_sparing`].
+    RemoveMysqlUser {
+        statements: &'a str,
+        definer: Option<&'a str>,
+    },
     /// Fails with [`DatabaseError::Missing`] if a backslash is an ordinary character in the session's texts.
     RequireMysqlEscapes,
-    /// Fails with [`DatabaseError::Exists`] if the user is the definer of an object in MariaDB.
-    RequireNoMariadbObjects {
-        user: &'a str,
-    },
 }
 
 /// A session that is not in use.
@@ -182,7 +193,7 @@ impl SessionPool {
         opening: &ConnectionLogin,
         command: Command<'_>,
         mut fence: Option<&mut dyn MountTxn>,
-    ) -> Result<(), DatabaseError> {
+    ) -> Result<Vec<String>, DatabaseError> {
         let closed = |_| DatabaseError::Unreachable("the sessions are closed".into());
         let _room = self.permits.acquire().await.map_err(closed)?;
         delay(DelayPoint::Lock).await;
@@ -292,12 +303,21 @@ impl From<DatabaseError> for Error {
     }
 }
 
-/// Logs in to the database, to check a connection.
-pub(super) async fn verify_connection(runtime: &Runtime, opening: &ConnectionLogin) -> Result<()> {
-    let opened = Session::open(runtime, &opening.connection, &opening.root.password).await;
-    opened.map(drop).map_err(|failure| {
+/// Logs in to the database, to check a connection. `is_new_user` also checks that it can end the access of its users.
+pub(super) async fn verify_connection(runtime: &Runtime, opening: &ConnectionLogin, is_new_user: bool) -> Result<()> {
+    let verified = match Session::open(runtime, &opening.connection, &opening.root.password).await {
+        Ok(Session::Mysql(mut session)) if is_new_user => mysql_users::require_process_privilege(&mut session).await,
+        opened => opened.map(drop),
+    };
+    verified.map_err(|failure| {
+        let advice = match failure {
+            DatabaseError::Unreachable(_) if opening.connection.implies_tls() => {
+                "; a connection to another host verifies TLS unless connection_url has sslmode or tls"
+            }
+            _ => "",
+        };
         let reason = Error::from(failure);
-        Error::invalid(format!("error creating database object: error verifying connection: {reason}"))
+        Error::invalid(format!("error creating database object: error verifying connection: {reason}{advice}"))
     })
 }
 
@@ -307,21 +327,21 @@ pub(super) async fn run_statements(
     database: &str,
     statements: impl FnOnce(&DatabaseKind) -> Result<String, DatabaseError>,
 ) -> Result<(), DatabaseError> {
-    let opening = config::load(outside.data, database).await?;
+    let opening = config::load_for_revocation(outside.data, database).await?;
     let statements = statements(find_kind(&opening.connection.kind)?)?;
     if statements.is_empty() {
         return Ok(());
     }
     let sessions = find_pool(outside, &opening);
-    sessions.run(outside.runtime, &opening, Command::Statements(&statements), None).await
+    sessions.run(outside.runtime, &opening, Command::Statements(&statements), None).await.map(drop)
 }
 
 pub(super) async fn run_command(
     outside: &mut ExternalContext<'_>,
     database: &str,
     command: Command<'_>,
-) -> Result<(), DatabaseError> {
-    let opening = config::load(outside.data, database).await?;
+) -> Result<Vec<String>, DatabaseError> {
+    let opening = config::load_for_revocation(outside.data, database).await?;
     let sessions = find_pool(outside, &opening);
     sessions.run(outside.runtime, &opening, command, None).await
 }
@@ -338,7 +358,7 @@ pub(super) async fn find_escapes(
     }
     match run_command(outside, database, Command::RequireMysqlEscapes).await {
         Err(DatabaseError::Missing(_)) => Ok(&mysql::KIND_WITHOUT_ESCAPES),
-        done => done.map(|()| kind),
+        done => done.map(|_| kind),
     }
 }
 
@@ -351,7 +371,7 @@ pub(super) async fn run_fenced(
     let opening = config::load(outside.data, database).await?;
     let sessions = find_pool(outside, &opening);
     let reads: &mut dyn MountTxn = &mut *outside.data;
-    sessions.run(outside.runtime, &opening, command, Some(reads)).await
+    sessions.run(outside.runtime, &opening, command, Some(reads)).await.map(drop)
 }
 
 fn find_pool(outside: &ExternalContext<'_>, opening: &ConnectionLogin) -> Arc<SessionPool> {
@@ -562,8 +582,11 @@ mod tests {
             let mut opening =
                 connection_login(format!("postgresql://root@127.0.0.1:{port}/app?{parameters}"), json!({}));
             opening.connection.tls_ca = tls_ca.into();
-            let refusal =
-                verify_connection(&runtime, &opening).await.err().map(|error| error.to_string()).unwrap_or_default();
+            let refusal = verify_connection(&runtime, &opening, true)
+                .await
+                .err()
+                .map(|error| error.to_string())
+                .unwrap_or_default();
             assert!(refusal.contains(reason) && refusal.is_empty() == reason.is_empty(), "{parameters}: {refusal}");
         }
     }

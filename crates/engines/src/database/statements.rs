@@ -95,6 +95,12 @@ pub(super) fn fill_login(text: &str, username: &str, password: &str) -> std::res
     filled.map_err(|error| DatabaseError::Refused(format!("in connection_url, {error}")))
 }
 
+/// Decodes a part of `connection_url`.
+pub(super) fn decode_url_part(text: &str) -> std::result::Result<String, String> {
+    let decoded = percent_encoding::percent_decode_str(text).decode_utf8();
+    decoded.map(Into::into).map_err(|_| "an escape with % is not UTF-8: write a percent sign as %25".into())
+}
+
 /// Joins the statements to one text, with placeholders replaced by their values.
 pub(super) fn fill_placeholders(
     statements: &[String],

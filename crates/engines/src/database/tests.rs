@@ -292,7 +292,7 @@ fn names_and_passwords_follow_the_settings() {
         ("'{{name}}'@localhost", true),
     ] {
         let create = format!("CREATE USER {user} IDENTIFIED BY '{{{{password}}}}'");
-        assert_eq!(mysql::has_specific_hosts(&[create]), elsewhere, "{user}");
+        assert_eq!(mysql_users::has_specific_hosts(&[create]), elsewhere, "{user}");
     }
     // Both databases read the escaped text within single quotes as the original.
     assert_eq!((sessions::find_kind("postgresql-database-plugin").unwrap().quote)(r"a'\b"), r"a''\b");
@@ -349,4 +349,67 @@ fn a_reload_names_the_connections_of_its_plugin() {
         let reloaded = mount.update(&format!("reload/{plugin}"), json!({})).unwrap().data.unwrap();
         assert_eq!(Value::Object(reloaded), json!({"connections": names, "count": names.len()}));
     }
+}
+
+#[test]
+fn only_a_new_connection_to_another_host_verifies_tls_by_default() {
+    let mut mount = mount();
+    let mut implies_tls = |name: &str, kind: &str, url: &str| {
+        let fields = json!({"plugin_name": format!("{kind}-database-plugin"), "connection_url": url, "verify_connection": false});
+        mount.store("config/old", &json::encode(&config::Connection::default()));
+        mount.update(&format!("config/{name}"), fields).unwrap();
+        assert_eq!(
+            mount.read(&format!("config/{name}"), json!({})).unwrap().data.unwrap()["connection_details"]["connection_url"],
+            url
+        );
+        json::decode::<config::Connection>("", &mount.stored_value(&format!("config/{name}")).unwrap())
+            .unwrap()
+            .implies_tls()
+    };
+    for (kind, remote, choice, local) in [
+        ("postgresql", "postgresql://localhost,db/app", "?sslmode=disable", "host=/run/postgresql"),
+        ("mysql", "a@tcp(db)/", "?tls=false", "a@tcp([::1]:3306)/"),
+        ("mongodb", "mongodb://db", "?tls=false", "mongodb://127.0.0.1"),
+    ] {
+        assert!(implies_tls(kind, kind, remote), "{kind}");
+        assert!(!implies_tls(kind, kind, &format!("{remote}{choice}")) && !implies_tls(kind, kind, local), "{kind}");
+        assert!(!implies_tls("old", kind, remote), "{kind}");
+    }
+}
+
+#[test]
+fn a_deleted_connection_is_hidden_and_ends_without_leases() {
+    let mut mount = mount();
+    mount.run(Operation::Delete, "config/main", json!({})).unwrap();
+    assert!(
+        mount.read("config/main", json!({})).is_err()
+            && mount.run_for_effect(Operation::Read, "creds/app", json!({})).is_err()
+    );
+    for is_kept in [true, false] {
+        mount.tick().unwrap();
+        assert_eq!(mount.stored_value("deleted/config/main").is_some(), is_kept);
+        mount.now = mount.now.plus(Duration::from_secs(3600));
+    }
+}
+
+#[test]
+fn a_rotation_that_a_wrong_clock_has_dated_ahead_is_due() {
+    let mut mount = mount();
+    let role = json!({"db_name": "main", "username": "old", "rotation_period": "1h"});
+    mount.run_for_effect(Operation::Update, "static-roles/reader", role).unwrap();
+    let rotated = mount.now.plus(Duration::from_secs(365 * 86_400));
+    mount.store(
+        "static-passwords/reader",
+        &json::encode(&role::StaticPassword { password: "x".into(), rotated, ..Default::default() }),
+    );
+    assert_eq!(mount.due_intents().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_rollback_keeps_a_user_that_another_lease_may_have() {
+    let mut mount = mount();
+    mount.update("config/main", json!({"username_template": "{{.RoleName}}"})).unwrap();
+    let Ok(Effect::Act(intent)) = mount.run_for_effect(Operation::Read, "creds/app", json!({})) else { panic!() };
+    let server = holdfast_outbound::testing::FakeWebServer::new(|_| unreachable!());
+    assert_eq!(mount.undo(&intent, &server.runtime()).await, Ok(()));
 }

@@ -11,7 +11,7 @@ use super::routes::LOGIN_FIELDS;
 use holdfast_backend::logical::route::FieldKind;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::rotation::root_password::{self, RootAccount, RootRotation, root_password_key};
-use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, json as record, passwords};
+use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, deleted_settings, json as record, passwords};
 use holdfast_base::runtime::{Entropy, Offload};
 use holdfast_ldap::connection::LdapConnection;
 use holdfast_ldap::ldif::is_attribute_name;
@@ -208,12 +208,17 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     if config.binddn.is_empty() || root.password.is_empty() {
         return Err(Error::invalid("missing binddn or bindpass: the engine needs an account that may set passwords"));
     }
+    call.txn.delete(&deleted_settings::storage_key(KEY));
     record::put(call.txn, KEY, &config);
     record::put(call.txn, &root_password_key(ROOT_NAME), &root);
     Ok(Response::empty())
 }
 
-pub(super) async fn delete(call: Call<'_>) -> Result<Response> {
+pub(super) async fn delete(mut call: Call<'_>) -> Result<Response> {
+    if let Some(config) = record::get::<Config>(call.txn, KEY).await? {
+        let root = root_password::load(call.txn, ROOT_NAME).await?;
+        deleted_settings::keep(&mut call, KEY, &(config, root));
+    }
     call.txn.delete(KEY);
     call.txn.delete(&root_password_key(ROOT_NAME));
     Ok(Response::empty())

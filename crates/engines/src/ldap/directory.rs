@@ -4,8 +4,8 @@ use super::config::{self, Config, PASSWORD_LENGTH, ROOT_NAME};
 use super::names::normalize_account;
 use holdfast_backend::intent::require_undo;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::rotation::root_password;
-use holdfast_backend::{ExternalContext, MountTxn};
+use holdfast_backend::rotation::root_password::{self, RootPassword};
+use holdfast_backend::{ExternalContext, MountTxn, deleted_settings};
 use holdfast_ldap::change::EntryChange;
 use holdfast_ldap::connection::{LdapConnection, LdapResult, PasswordChange, Search};
 use holdfast_ldap::filter::escape;
@@ -25,6 +25,19 @@ impl Directory {
     pub async fn open(outside: &mut ExternalContext<'_>) -> Result<Directory> {
         let config = config::load(outside.data).await?;
         let root = root_password::load(outside.data, ROOT_NAME).await?;
+        Directory::log_in(outside, config, root).await
+    }
+
+    /// Like [`Directory::open`], also with deleted settings that leases still need.
+    pub async fn open_for_revocation(outside: &mut ExternalContext<'_>) -> Result<Directory> {
+        let is_deleted = outside.data.get(config::KEY).await?.is_none();
+        match deleted_settings::load(outside.data, config::KEY).await?.filter(|_| is_deleted) {
+            Some((config, root)) => Directory::log_in(outside, config, root).await,
+            None => Directory::open(outside).await,
+        }
+    }
+
+    async fn log_in(outside: &mut ExternalContext<'_>, config: Config, root: RootPassword) -> Result<Directory> {
         let mut connection = LdapConnection::connect(outside.runtime, &config.connection).await?;
         for password in [vec![&root.password], root.alternatives()].concat() {
             if connection.bind(&config.bind_name(), password).await? {
@@ -38,6 +51,25 @@ impl Directory {
     pub async fn find_user(&mut self, username: &str) -> Result<Option<String>> {
         let attribute = self.config.user_attribute().to_string();
         self.search(&attribute, username).await
+    }
+
+    /// Returns the values of `userattr` in an entry.
+    pub async fn user_names(&mut self, dn: &str) -> Result<Vec<String>> {
+        let attribute = self.config.user_attribute().to_string();
+        self.readable_values(dn, &attribute).await
+    }
+
+    /// Returns a name of the server that answers. One URL may lead to several domain controllers.
+    pub async fn server_name(&mut self) -> Result<String> {
+        let controller = self.readable_values("", "dsServiceName").await?.concat();
+        Ok(if controller.is_empty() { self.connection.url().to_string() } else { controller })
+    }
+
+    async fn readable_values(&mut self, dn: &str, attribute: &str) -> Result<Vec<String>> {
+        match self.connection.read_entry(dn, attribute, 0).await {
+            Err(Error::Forbidden(_) | Error::Invalid(_)) => Ok(Vec::new()),
+            found => Ok(found?.unwrap_or_default().values),
+        }
     }
 
     pub async fn has_entry(&mut self, dn: &str) -> Result<bool> {
@@ -115,14 +147,17 @@ impl Directory {
         self.connection.apply(change).await?.map_or(Ok(()), |refusal| Err(refusal_error(change, &refusal)))
     }
 
-    /// Like [`Directory::apply`], for a change that may have been made before, wholly or in part.
-    pub async fn apply_again(&mut self, change: &EntryChange) -> Result<()> {
-        if !self.apply_unless_redundant(change).await? {
-            for action in change.parts() {
-                self.apply_unless_redundant(&EntryChange { dn: change.dn.clone(), action }).await?;
-            }
+    /// Like [`Directory::apply`], for a change that may have been made before, wholly or in part. Returns whether
+    /// anything has changed.
+    pub async fn apply_again(&mut self, change: &EntryChange) -> Result<bool> {
+        if self.apply_unless_redundant(change).await? {
+            return Ok(true);
         }
-        Ok(())
+        let mut has_changed = false;
+        for action in change.parts() {
+            has_changed |= self.apply_unless_redundant(&EntryChange { dn: change.dn.clone(), action }).await?;
+        }
+        Ok(has_changed)
     }
 
     async fn apply_unless_redundant(&mut self, change: &EntryChange) -> Result<bool> {

@@ -1,6 +1,7 @@
 //! Creates and deletes the accounts of dynamic roles. An intent has the templates before the directory gets the first
-//! change, and then a lease has them. So a deletion does not depend on the role.
+//! change, and then a lease has them. So a deletion also works without the role.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -8,14 +9,15 @@ use serde_json::json;
 
 use super::directory::Directory;
 use super::dynamic_role::{self, AccountValues, Role};
+use super::names::normalize_account;
 use super::{Intent, LeaseSecret, config, lowered_limit};
-use crate::template::render_username;
+use crate::template::{log_kept_user, render_username};
 use holdfast_backend::intent::require_undo;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::rotation::root_password::RootAccount;
 use holdfast_backend::token::ttl::min_nonzero;
 use holdfast_backend::{Call, Effect, ExternalContext, ExternalResult, MountTxn, NewLease};
-use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::{Entropy, UnixTime};
 use holdfast_ldap::change::{Action, EntryChange};
 
 /// The characters that have a meaning in a distinguished name (RFC 4514).
@@ -23,6 +25,9 @@ const DN_SYNTAX: &str = ",+\"\\<>;=#";
 
 /// Attempts to draw a password that a line of LDIF can hold.
 const PASSWORD_ATTEMPTS: usize = 32;
+
+/// Active Directory replicates between sites every three hours. Until then, only the creating server is sure to have an entry.
+const REPLICATION_DELAY: Duration = Duration::from_secs(4 * 3600);
 
 /// The intent to create an account.
 #[derive(Serialize, Deserialize)]
@@ -39,6 +44,9 @@ pub(super) struct LeasedAccount {
     values: AccountValues,
     pub issued: UnixTime,
     max_ttl: Duration,
+    /// See [`Directory::server_name`]; empty if it is unknown.
+    #[serde(default)]
+    server: String,
 }
 
 /// `creds/{name}`.
@@ -76,6 +84,7 @@ impl NewAccount {
         let NewAccount { role, values, may_repeat } = self;
         let changes = values.render("creation_ldif", &role.creation, &outside.runtime.entropy, outside.now)?;
         let mut directory = Directory::open(outside).await?;
+        let server = directory.server_name().await?;
         // A rollback would delete an entry that was there before. `Unavailable` gets no rollback.
         for change in changes.iter().filter(|change| matches!(change.action, Action::Add(_))) {
             if (may_repeat || !is_own_entry(change, &values))
@@ -100,16 +109,21 @@ impl NewAccount {
             "password": values.get("Password"),
             "distinguished_names": changes.iter().map(|change| &change.dn).collect::<Vec<_>>(),
         });
-        let secret = json!(LeaseSecret::Account(LeasedAccount::new(role.deletion, values, outside.now, role.max_ttl)));
+        let account = LeasedAccount { server, ..LeasedAccount::new(role.deletion, values, outside.now, role.max_ttl) };
+        let secret = json!(LeaseSecret::Account(account));
         let lease = NewLease { secret, ttl: role.ttl, max_ttl: role.max_ttl, renewable: true };
         Ok(ExternalResult { data: data.as_object().cloned(), lease: Some(lease), ..ExternalResult::default() })
     }
 
     pub async fn roll_back(self, outside: &mut ExternalContext<'_>) -> Result<()> {
+        if self.may_repeat {
+            log_kept_user(outside.mount, self.values.get("Username"));
+            return Ok(());
+        }
         let template = if self.role.rollback.is_empty() { &self.role.deletion } else { &self.role.rollback };
         let changes = self.values.render("rollback_ldif", template, &outside.runtime.entropy, outside.now)?;
         let deletes_entry = changes.iter().any(|change| change.action == Action::Delete);
-        for (change, error) in apply_all(&mut Directory::open(outside).await?, changes).await? {
+        for (change, error) in apply_all(&mut Directory::open_for_revocation(outside).await?, changes).await?.refusals {
             if change.action == Action::Delete || !deletes_entry {
                 return Err(error);
             }
@@ -126,7 +140,20 @@ impl LeasedAccount {
         if !deletion.contains("Password") {
             values.0.remove("Password");
         }
-        LeasedAccount { deletion, values, issued, max_ttl }
+        LeasedAccount { deletion, values, issued, max_ttl, server: String::new() }
+    }
+
+    /// Takes the role's `deletion_ldif` if that still names the entries of this account. It may have moved on to other ones.
+    pub async fn with_present_role(self, txn: &mut dyn MountTxn) -> Result<LeasedAccount> {
+        let Some(role) = dynamic_role::load(txn, self.values.get("RoleName")).await? else { return Ok(self) };
+        let own_entries = |template: &str| -> BTreeSet<String> {
+            // No name of an entry to delete can be random.
+            let changes = self.values.render("", template, &Entropy::seeded_u64(0), self.issued).unwrap_or_default();
+            changes.iter().filter(|it| is_own_entry(it, &self.values)).map(|it| normalize_account(&it.dn)).collect()
+        };
+        let created = own_entries(&self.deletion);
+        let fits = !created.is_empty() && created.is_subset(&own_entries(&role.deletion));
+        Ok(if fits { LeasedAccount { deletion: role.deletion, ..self } } else { self })
     }
 
     /// See [`lowered_limit`]. As in Vault, the deletion of a role ends the renewals of its leases.
@@ -138,8 +165,18 @@ impl LeasedAccount {
 
     pub async fn delete(self, outside: &mut ExternalContext<'_>) -> Result<()> {
         let changes = self.values.render("deletion_ldif", &self.deletion, &outside.runtime.entropy, outside.now)?;
-        let mut directory = Directory::open(outside).await?;
-        let refusals = apply_all(&mut directory, changes).await?;
+        let mut directory = Directory::open_for_revocation(outside).await?;
+        let Applied { refusals, misses_account } = apply_all(&mut directory, changes).await?;
+        if misses_account
+            && refusals.is_empty()
+            && outside.now < self.issued.plus(REPLICATION_DELAY)
+            && directory.server_name().await? != self.server
+        {
+            return Err(Error::Unavailable(
+                "this LDAP server lacks the account, but may not have received it from the server that created it"
+                    .into(),
+            ));
+        }
         // A directory keeps an entry that has children. The lease then stays, but the login ends.
         for (change, _) in &refusals {
             if change.action == Action::Delete
@@ -157,14 +194,22 @@ fn is_own_entry(change: &EntryChange, values: &AccountValues) -> bool {
     change.dn.to_lowercase().contains(&values.get("Username").to_lowercase())
 }
 
-/// Goes on after a refusal, so that as much access ends as possible. Returns the refused changes.
-async fn apply_all(directory: &mut Directory, changes: Vec<EntryChange>) -> Result<Vec<(EntryChange, Error)>> {
-    let mut refusals = Vec::new();
+struct Applied {
+    refusals: Vec<(EntryChange, Error)>,
+    /// Whether an entry to delete was missing, or nothing has changed.
+    misses_account: bool,
+}
+
+/// Goes on after a refusal, so that as much access ends as possible.
+async fn apply_all(directory: &mut Directory, changes: Vec<EntryChange>) -> Result<Applied> {
+    let (mut refusals, mut has_changed, mut misses_entry) = (Vec::new(), false, false);
     for change in changes {
         match directory.apply_again(&change).await {
+            Ok(true) => has_changed = true,
+            Ok(false) => misses_entry |= change.action == Action::Delete,
             Err(error @ Error::Invalid(_)) => refusals.push((change, error)),
-            applied => applied?,
+            Err(error) => return Err(error),
         }
     }
-    Ok(refusals)
+    Ok(Applied { refusals, misses_account: misses_entry || !has_changed })
 }

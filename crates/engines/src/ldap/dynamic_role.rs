@@ -45,6 +45,18 @@ impl Role {
     pub fn check_templates(&self, values: &AccountValues, call: &Call<'_>) -> Result<()> {
         let creation = values.render("creation_ldif", &self.creation, call.entropy, call.now)?;
         let deletion = values.render("deletion_ldif", &self.deletion, call.entropy, call.now)?;
+        let mut attributes = creation.iter().flat_map(|change| match &change.action {
+            Action::Add(attributes) => attributes.iter().collect(),
+            Action::Modify(modifications) => modifications.iter().map(|(_, attribute)| attribute).collect(),
+            Action::Delete => Vec::new(),
+        });
+        let password = values.get("Password").as_bytes();
+        let is_padded = |value: &Vec<u8>| value != password && value.trim_ascii_end() == password;
+        if let Some(attribute) = attributes.find(|attribute| attribute.values.iter().any(is_padded)) {
+            let reason =
+                format!("blank space ends the line of {}, and would become part of the password", attribute.name);
+            return Err(Error::field("creation_ldif", &reason));
+        }
         // A missing entry counts as deleted, so a mistyped name would silently keep every account.
         let added = creation.iter().filter(|change| matches!(change.action, Action::Add(_)));
         let added: BTreeSet<String> = added.map(|change| names::normalize_account(&change.dn)).collect();

@@ -24,6 +24,7 @@ pub(super) const KINDS: &[Kind] = &[
     Kind {
         transfer: Transfer::ByHand("the API gives no bindpass: write this setting, with an account of its own"),
         defaults: &[("credential_type", "password")],
+        caveats: &[holdfast_ldap::settings::PLAIN_TEXT],
         ..single("config")
     },
     named("role", "roles"),

@@ -74,7 +74,11 @@ impl AccountSet {
             if loan::load(txn, account).await?.is_some() {
                 return Err(Error::invalid(format!("the account {account:?} is checked out: check it in first")));
             }
-            keys.extend([account_key(OWNERS, account), loan::storage_key(account)]);
+            keys.extend([
+                account_key(OWNERS, account),
+                loan::storage_key(account),
+                account_key(loan::RESTING, account),
+            ]);
         }
         Ok(keys)
     }
@@ -103,6 +107,7 @@ impl SetChange {
         for LoanId { account, .. } in &self.reservations {
             let dn = directory.require_user(account).await?;
             directory.check_other_account(&dn).await?;
+            names::check_unowned(outside.data, &dn, &self.key).await?;
             entries.push(dn);
             writes.push(build_record_write(account_key(OWNERS, account), &self.key));
         }

@@ -17,13 +17,18 @@ use super::names::{self, account_key, normalize_account};
 use super::{Intent, LeaseSecret, config, lowered_limit};
 use holdfast_backend::intent::{build_deletion, build_record_write};
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::rotation::timing::unless_future;
 use holdfast_backend::token::ttl::min_nonzero;
 use holdfast_backend::{
     Call, Effect, ExternalContext, ExternalResult, MountTxn, NewLease, RecordWrite, json as record,
 };
+use holdfast_base::limits;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 
 const LOANS: &str = "loans/";
+
+/// Folder with the time until which an account is not lent: a change with an unknown outcome may still replace its password.
+pub(super) const RESTING: &str = "resting/";
 
 /// This name in the mount's memory says that a check-out has failed at its account.
 const REFUSAL_NOTE: &str = "refused-check-out";
@@ -95,9 +100,35 @@ impl LoanId {
         if !self.is_open(outside.data).await? {
             return Ok(());
         }
-        let mut directory = Directory::open(outside).await?;
+        let mut directory = Directory::open_for_revocation(outside).await?;
         let dn = self.require_entry(&mut directory, outside.data).await?;
-        directory.discard_password(outside, &dn).await
+        // The next leader may have lent the account again.
+        outside.data.confirm_reads().await?;
+        // The note also stays if this attempt is cut off.
+        let (key, until) = (self.resting_key(), outside.now.plus(limits::OUTSIDE_EFFECT));
+        let had_note = outside.kept.get::<UnixTime>(&key).is_some();
+        outside.kept.put(&key, Arc::new(until));
+        let discarded = directory.discard_password(outside, &dn).await;
+        if !had_note && !matches!(discarded, Err(Error::Unknown(_))) {
+            outside.kept.forget(&key);
+        }
+        discarded
+    }
+
+    /// Ends the loan together with its lease.
+    pub fn close(&self, call: Call<'_>) {
+        call.txn.delete(&storage_key(&self.account));
+        if let Some(until) = call.kept.get::<UnixTime>(&self.resting_key()).filter(|until| **until > call.now) {
+            record::put(call.txn, &self.resting_key(), &*until);
+        }
+    }
+
+    fn resting_key(&self) -> String {
+        account_key(RESTING, &self.account)
+    }
+
+    fn rest(&self, now: UnixTime) -> RecordWrite {
+        build_record_write(self.resting_key(), &now.plus(limits::OUTSIDE_EFFECT))
     }
 
     /// Returns the lent entry. After a change of `userdn` or `userattr`, the account's name may lead to another one.
@@ -149,6 +180,31 @@ pub(super) struct CheckOut {
 
 impl CheckOut {
     pub async fn execute(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
+        let note = self.answered_note();
+        let done = self.set_password(outside).await;
+        if !matches!(done, Ok(_) | Err(Error::Unknown(_) | Error::Conflict)) {
+            outside.kept.put(&note, Arc::new(()));
+        }
+        done
+    }
+
+    /// No client has received the new password, so it may stay.
+    pub async fn roll_back(self, outside: &mut ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
+        let is_answered = outside.kept.get::<()>(&self.answered_note()).is_some();
+        outside.kept.forget(&self.answered_note());
+        let mut writes = release(outside.data, std::slice::from_ref(&self.lease.loan)).await?;
+        if !writes.is_empty() && !is_answered {
+            writes.push(self.lease.loan.rest(outside.now));
+        }
+        Ok(writes)
+    }
+
+    /// Returns the name, in the mount's memory, of the fact that this check-out has failed and can have no later effect.
+    fn answered_note(&self) -> String {
+        format!("answered/{}", self.lease.loan.id)
+    }
+
+    async fn set_password(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
         let (loan, runtime) = (&self.lease.loan, outside.runtime);
         let lock = loan.password_lock(outside);
         let _turn = lock.lock().await;
@@ -181,6 +237,17 @@ pub(super) struct CheckIn {
 }
 
 impl CheckIn {
+    /// The loans stay open, and the next check-in must not make them available at once.
+    pub async fn roll_back(self, outside: &mut ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
+        let mut writes = Vec::new();
+        for loan in &self.loans {
+            if loan.is_open(outside.data).await? && outside.data.get(&loan.resting_key()).await?.is_none() {
+                writes.push(loan.rest(outside.now));
+            }
+        }
+        Ok(writes)
+    }
+
     pub async fn execute(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
         let (mut directory, mut result, mut accounts) =
             (Directory::open(outside).await?, ExternalResult::default(), Vec::new());
@@ -239,15 +306,28 @@ pub(super) async fn check_out(call: Call<'_>, name: &str) -> Result<Effect> {
     // An account that the directory refuses must not be the choice of every attempt.
     let start = call.kept.get::<()>(REFUSAL_NOTE).map(|_| call.entropy.random_below(set.accounts.len().max(1) as u64));
     let (last, first) = set.accounts.split_at(start.unwrap_or(0) as usize);
+    let mut is_resting = false;
     for account in first.iter().chain(last) {
+        let resting = account_key(RESTING, account);
         if load(call.txn, account).await?.is_none() {
+            let until: UnixTime = record::get(call.txn, &resting).await?.unwrap_or_default();
+            if unless_future(until, call.now) > call.now {
+                is_resting = true;
+                continue;
+            }
+            call.txn.delete(&resting);
             let (id, key, borrower) = (call.entropy.uuid(), names::storage_key(SETS, name), Borrower::of(&call));
             let loan = Loan { id, set: key, borrower, dn: None, is_pending: true }.store(call.txn, account);
             let lease = LeasedLoan { loan, set: name.into(), issued: call.now, max_ttl: set.max_ttl };
             return Ok(Intent::CheckOut(CheckOut { lease, ttl }).into());
         }
     }
-    Err(Error::invalid("no service accounts available: all accounts of this set are checked out"))
+    Err(match is_resting {
+        true => Error::Unavailable(
+            "no service accounts available: an interrupted change may still reach the directory".into(),
+        ),
+        false => Error::invalid("no service accounts available: all accounts of this set are checked out"),
+    })
 }
 
 /// Without names, checks in the only account that the caller may check in.

@@ -37,7 +37,7 @@ use holdfast_backend::rotation::static_password::{self, StaticRotation};
 use holdfast_backend::rotation::{FAILURE_NOTICE, timing};
 use holdfast_backend::{
     Accounts, Backend, BoxResult, Call, Description, Effect, ExternalContext, ExternalIntent, ExternalResult, Leases,
-    Periodic, RecordWrite,
+    MountTxn, Periodic, RecordWrite, deleted_settings,
 };
 use holdfast_base::runtime::UnixTime;
 use static_role::StaticRole;
@@ -92,7 +92,7 @@ impl Backend for LdapEngine {
                 ("library/", ObjectKind::Roles, "library/"),
                 ("loans/", ObjectKind::Credentials, "library"),
             ],
-            unnamed_records: &["owners/"],
+            unnamed_records: &["owners/", loan::RESTING, deleted_settings::FOLDER],
             importer: Some(&LdapEngine),
             migrated_objects: import::KINDS,
             ..Description::PLAIN
@@ -125,9 +125,8 @@ impl Accounts for DirectoryAccounts {
             Intent::RotateRoot(rotation) => root_password::resume::<Config>(outside, ROOT_NAME, Some(&rotation)).await,
             Intent::RotateStatic(rotation) => rotation.resume::<StaticRole>(outside).await,
             Intent::ExtendSet(change) => loan::release(outside.data, &change.reservations).await,
-            // No client has received the new password, so it may stay.
-            Intent::CheckOut(check_out) => loan::release(outside.data, &[check_out.lease.loan]).await,
-            Intent::CheckIn(_) => Ok(Vec::new()),
+            Intent::CheckOut(check_out) => check_out.roll_back(outside).await,
+            Intent::CheckIn(check_in) => check_in.roll_back(outside).await,
         }
     }
 
@@ -152,6 +151,13 @@ impl Accounts for DirectoryAccounts {
 
 impl Leases for DirectoryAccounts {
     type Secret = LeaseSecret;
+
+    async fn with_present_role(&self, secret: LeaseSecret, _: &str, txn: &mut dyn MountTxn) -> Result<LeaseSecret> {
+        match secret {
+            LeaseSecret::Account(account) => account.with_present_role(txn).await.map(LeaseSecret::Account),
+            loan @ LeaseSecret::Loan(_) => Ok(loan),
+        }
+    }
 
     async fn renew(&self, secret: LeaseSecret, until: UnixTime, outside: ExternalContext<'_>) -> Result<()> {
         // `limits` cannot serve here: it gets only the last part of a name with slashes.
@@ -183,7 +189,7 @@ impl Leases for DirectoryAccounts {
         if let LeaseSecret::Loan(lease) = secret
             && lease.loan.is_open(call.txn).await?
         {
-            call.txn.delete(&loan::storage_key(&lease.loan.account));
+            lease.loan.close(call);
         }
         Ok(())
     }
@@ -198,7 +204,13 @@ impl Periodic for LdapEngine {
     }
 
     fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
-        Box::pin(static_password::is_idle(call))
+        Box::pin(async move {
+            Ok(deleted_settings::are_none_left(call.txn).await? && static_password::is_idle(call).await?)
+        })
+    }
+
+    fn tick<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
+        Box::pin(deleted_settings::remove_next_unneeded(call, &DirectoryAccounts))
     }
 }
 

@@ -40,6 +40,22 @@ impl StaticRole {
         Ok((directory, dn))
     }
 
+    /// Before the first change, refuses an entry that has an owner under another of its names.
+    async fn check_sole_owner(&self, directory: &mut Directory, txn: &mut dyn MountTxn, dn: &str) -> Result<()> {
+        let own: String = record::get(txn, &names::account_key(OWNERS, &self.username)).await?.unwrap_or_default();
+        let name = own.strip_prefix("static-role/").unwrap_or_default();
+        if load(txn, name).await?.is_none_or(|(_, held)| !held.password.is_empty()) {
+            return Ok(());
+        }
+        let own_keys = self.index_keys();
+        for name in directory.user_names(dn).await?.iter().map(String::as_str).chain([dn]) {
+            if !own_keys.contains(&names::account_key(OWNERS, name)) {
+                names::check_unowned(txn, name, &own).await?;
+            }
+        }
+        Ok(())
+    }
+
     fn to_json(&self, held: &StaticPassword) -> Value {
         let mut shown = json!({ "username": self.username, "dn": self.dn });
         if !held.password.is_empty() {
@@ -67,6 +83,7 @@ impl StaticAccount for StaticRole {
 
     async fn set_password(&self, outside: &mut ExternalContext<'_>, password: &str) -> Result<()> {
         let (mut directory, dn) = self.find_entry(outside).await?;
+        self.check_sole_owner(&mut directory, outside.data, &dn).await?;
         directory.set_password(outside.data, &dn, password).await
     }
 

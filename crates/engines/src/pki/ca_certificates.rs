@@ -44,6 +44,7 @@ async fn create_root(mut call: Call<'_>, exported: &str, default_name: &str) -> 
     authority.check_issuer_name(&name, "")?;
     let (key_id_here, pair) = find_or_generate_key(&mut call, &mut authority, exported).await?;
     let bounds = ValidityBounds {
+        limits_end: false,
         default: call.default_lease,
         longest: call.max_lease,
         before: parse_not_before_duration(request)?,
@@ -131,6 +132,7 @@ pub(super) async fn sign_intermediate(mut call: Call<'_>, reference: &str) -> Re
     let request = &request;
     let (id, issuer, key) = find_signing_issuer(&authority, reference)?;
     let bounds = ValidityBounds {
+        limits_end: false,
         default: call.default_lease,
         longest: call.max_lease,
         before: parse_not_before_duration(request)?,

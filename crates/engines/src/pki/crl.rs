@@ -18,6 +18,7 @@ use super::certificate::{encode_extension, encode_octets, encode_time, encoding_
 use super::encoded::{self, CRL_ISSUER, OriginalDer};
 use super::{key_pair, store};
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::rotation::timing::unless_future;
 use holdfast_backend::{Call, MountTxn, json};
 use holdfast_base::limits;
 use holdfast_base::runtime::failpoint::plant;
@@ -233,7 +234,11 @@ pub(super) async fn load_or_rebuild(
     }
     let mut is_changed = false;
     let is_missing = complete.number == 0 || which == CrlKind::Complete && text.is_none();
-    let is_expiring = !is_missing && soon >= complete.next;
+    // A list from a clock that was far ahead is not valid yet.
+    let begins = UnixTime(
+        complete.next.saturating_sub_unsigned(time_of(&settings.expiry).as_secs()).saturating_mul(1_000_000_000),
+    );
+    let is_expiring = !is_missing && (soon >= complete.next || unless_future(begins, call.now) != begins);
     plant!("expired-crl-served", let is_expiring = false);
     if is_missing || has_new || is_expiring || is_forced && which == CrlKind::Complete {
         let (list, made) = build(call, &authority, id, issuer, &lists, CrlKind::Complete).await?;

@@ -12,7 +12,9 @@ use super::certificate::{Urls, format_key_id};
 use super::encoded::OriginalDer;
 use super::key_pair::PkiKeyPair;
 use super::{Pki, ROLES, acme, crl, issuers, store};
-use holdfast_backend::import::kinds::{Class, Kind, Shape, Transfer, named, setting_by_hand, single, unserved};
+use holdfast_backend::import::kinds::{
+    Caveat, Class, Kind, Shape, Transfer, named, setting_by_hand, single, text, unserved,
+};
 use holdfast_backend::import::{Draft, ForeignLease, Import, ImportError, ImportResult, Importer, Object, run_now};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
@@ -119,6 +121,10 @@ pub(super) const KINDS: &[Kind] = &[
             ("serial_number_source", "json-csr"),
             ("signature_bits", "256"),
         ],
+        caveats: &[Caveat {
+            applies: |role| text(role, "not_after").is_empty() && text(role, "not_after_bound") != "forbid",
+            advice: "a request's not_after is shortened to the max_ttl of the role or the mount: raise that, if clients need more",
+        }],
         ..named("roles", "roles")
     },
     unserved("cel/roles", "roles", "Holdfast has no CEL roles: write it as a plain role"),

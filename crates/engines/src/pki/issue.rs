@@ -190,6 +190,7 @@ async fn build_certificate(mut call: Call<'_>, wanted: IssueParams<'_>) -> Resul
         default: if role.ttl > 0 { Duration::from_secs(role.ttl) } else { call.default_lease },
         longest: if role.max_ttl > 0 { Duration::from_secs(role.max_ttl) } else { call.max_lease },
         before: Duration::from_secs(role.not_before_duration),
+        limits_end: true,
     };
     for (field, bound) in [("not_after", &role.not_after_bound), ("not_before", &role.not_before_bound)] {
         if bound != "permit" && request.text(field)?.is_some_and(|text| !text.is_empty()) {

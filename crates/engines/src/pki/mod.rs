@@ -61,6 +61,7 @@ impl Backend for Pki {
     fn describe(&self) -> Description<'_> {
         Description {
             leases: Some(&Certificates),
+            keeps_leases_at_move: true,
             periodic: Some(self),
             path_aliases: routes::PATH_ALIASES,
             // The server's maximum is too short for the certificate of a CA.

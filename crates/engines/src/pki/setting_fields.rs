@@ -15,6 +15,11 @@ const ROLE_RULES: &[Field] = &[
     Field::new("not_after", FieldKind::Text, "End time of the certificates (RFC 3339)."),
     Field::new("not_after_bound", FieldKind::Text, "Whether a client may set not_after; default `permit`.")
         .defaults_to("permit"),
+    Field::new(
+        "separate_ou",
+        FieldKind::Flag,
+        "Whether each ou is a part of its own in the subject, in the given order.",
+    ),
     Field::new("not_before", FieldKind::Text, "Start time of the certificates (RFC 3339)."),
     Field::new("not_before_bound", FieldKind::Text, "Whether a client may set not_before; default `permit`.")
         .defaults_to("permit"),
@@ -156,7 +161,7 @@ pub(super) const ACME: &[Field] = &[
     Field::new(
         "default_directory_policy",
         FieldKind::Text,
-        "Rules of the directory without a role: `sign-verbatim`, `forbid` or `role:NAME`.",
+        "Rules of the directory without a role: `sign-verbatim`, `forbid` or `role:NAME`. Needed to enable ACME.",
     )
     .main()
     .defaults_to("sign-verbatim"),

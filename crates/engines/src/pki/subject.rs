@@ -69,6 +69,11 @@ pub(super) fn leaf_subject(role: &Role, common_name: &str, serial: Option<String
         parts.sort_by_key(|(oid, _)| order.iter().position(|other| other == oid));
         parts.push((USER_ID, user_ids));
     }
+    if role.separate_ou
+        && let Some(at) = parts.iter().position(|(oid, _)| *oid == UNIT)
+    {
+        parts.splice(at..=at, role.ou.iter().map(|unit| (UNIT, vec![unit.clone()])));
+    }
     Subject(parts)
 }
 
@@ -197,6 +202,8 @@ pub(super) struct ValidityBounds {
     pub longest: Duration,
     /// How long before now the validity starts; zero for the default.
     pub before: Duration,
+    /// Whether `longest` also limits a request's `not_after`. An operator gives a CA any end.
+    pub limits_end: bool,
 }
 
 /// Returns the requested validity, shortened to the limits, and a warning if it was shortened.
@@ -233,10 +240,15 @@ fn validity_in_mount(
     let read = |text: &str| (!text.is_empty()).then(|| parse_time("not_after", text)).transpose();
     let (asked, fixed) = (read(&asked)?, read(fixed)?);
     let ttl = request.duration("ttl")?.filter(|ttl| !ttl.is_zero());
-    if let Some(latest) = asked.into_iter().chain(fixed).min() {
+    // The role's own end is the operator's choice.
+    let limit = fixed.or_else(|| asked.filter(|_| bounds.limits_end).map(|_| now.plus(bounds.longest).seconds()));
+    if let Some(latest) = asked.into_iter().chain(limit).min() {
         // A client may ask for less than the role's fixed end.
         let to = ttl.filter(|_| asked.is_none()).map_or(latest, |ttl| latest.min(now.plus(ttl).seconds()));
         let warning = match asked {
+            Some(asked) if asked > to && fixed.is_none() => {
+                Some("not_after is beyond max_ttl, so max_ttl is used".into())
+            }
             Some(asked) if asked > to => Some("not_after is later than the role's, so the role's is used".into()),
             Some(_) if ttl.is_some() => Some("ttl is ignored, because the request also has not_after".into()),
             _ => None,

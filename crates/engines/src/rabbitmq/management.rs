@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{Method, StatusCode, header};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::config::Connection;
 use holdfast_backend::ExternalContext;
@@ -47,11 +47,16 @@ impl ManagementApi {
         }
     }
 
-    /// Succeeds also if the user does not exist.
+    /// Succeeds also if the user does not exist. A node that is cut off from its cluster lacks the newest users, so only a
+    /// write proves an absence: this creates the user without a password and without rights, and deletes it again.
     pub async fn delete_user(&self, name: &str) -> Result<()> {
-        let answer =
-            self.send_repeatable(Request::new(Method::DELETE, self.url(&["users", name]), Bytes::new())).await?;
-        if answer.status == StatusCode::NO_CONTENT { Ok(()) } else { self.confirm_absence(&answer).await }
+        let delete = || self.send_repeatable(Request::new(Method::DELETE, self.url(&["users", name]), Bytes::new()));
+        let mut answer = delete().await?;
+        if answer.status == StatusCode::NOT_FOUND {
+            self.put(&["users", name], json!({ "password_hash": "", "tags": "" })).await?;
+            answer = delete().await?;
+        }
+        if answer.status == StatusCode::NO_CONTENT { Ok(()) } else { Err(status_error(&answer)) }
     }
 
     /// Sends the request only once: a first copy that arrives late could create a user again after its revocation.

@@ -61,7 +61,7 @@ impl Accounts for Users {
     }
 
     async fn undo(&self, intent: NewUser, outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
-        intent.user.delete(outside).await.map(|()| Vec::new())
+        intent.roll_back(outside).await.map(|()| Vec::new())
     }
 }
 

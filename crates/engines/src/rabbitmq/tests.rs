@@ -1,3 +1,5 @@
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
 use serde_json::json;
 
 use super::*;
@@ -55,13 +57,27 @@ async fn an_existing_user_is_not_replaced() {
 }
 
 #[tokio::test]
-async fn only_rabbitmq_itself_can_report_a_user_as_missing() {
-    for (page, identity_status, is_revoked) in [(NOT_FOUND, 200, true), (NOT_FOUND, 404, false), ("<html>", 200, false)]
-    {
+async fn only_a_write_proves_that_a_user_is_missing() {
+    // A node of a whole cluster, a node that is cut off, and a proxy with a wrong path.
+    for (write_status, is_revoked) in [(201, true), (503, false), (404, false)] {
+        let is_created = AtomicBool::new(false);
         let server = FakeWebServer::new(move |request| match request.line.as_str() {
-            "DELETE /api/users/a%2Fb" => make_response(404, page),
-            _ => make_response(identity_status, r#"{"name": "admin"}"#),
+            "DELETE /api/users/a%2Fb" if is_created.load(SeqCst) => make_response(204, ""),
+            "DELETE /api/users/a%2Fb" => make_response(404, NOT_FOUND),
+            "PUT /api/users/a%2Fb" => {
+                is_created.store(true, SeqCst);
+                make_response(write_status, "")
+            }
+            _ => make_response(200, r#"{"name": "admin"}"#),
         });
         assert_eq!(mount("").revoke(&json!({ "username": "a/b" }), &server.runtime()).await.is_ok(), is_revoked);
     }
+}
+
+#[tokio::test]
+async fn a_rollback_keeps_a_user_that_another_lease_may_have() {
+    let mut mount = mount("app");
+    let Ok(Effect::Act(intent)) = mount.run_for_effect(Operation::Read, "creds/app", json!({})) else { panic!() };
+    let server = FakeWebServer::new(|request| make_response(500, &request.line));
+    assert_eq!(mount.undo(&intent, &server.runtime()).await, Ok(()));
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::config::{self, LeaseConfig};
 use super::management::ManagementApi;
 use super::role::{self, Role};
-use crate::template::render_username;
+use crate::template::{log_kept_user, render_username};
 use holdfast_backend::intent::require_undo;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, NewLease, passwords};
@@ -23,7 +23,7 @@ pub(super) struct LeasedUser {
 /// The intent to create a user.
 #[derive(Serialize, Deserialize)]
 pub(super) struct NewUser {
-    pub user: LeasedUser,
+    user: LeasedUser,
     password: String,
     role: Role,
     lease: LeaseConfig,
@@ -55,7 +55,7 @@ impl NewUser {
         let connection = config::load_connection(outside.data).await?;
         let name = self.user.username.as_str();
         let api = ManagementApi::new(connection, &outside);
-        // RabbitMQ would replace the existing user. Any other kind of error would be undone, which deletes that user.
+        // RabbitMQ would replace the existing user.
         if self.may_repeat && api.has_user(name).await.map_err(|error| Error::Unavailable(error.to_string()))? {
             return Err(Error::Unavailable(format!(
                 "the RabbitMQ user {name:?} exists already: revoke its lease, or add a random part to username_template"
@@ -77,6 +77,14 @@ impl NewUser {
             lease: Some(NewLease { secret: json!(self.user), ttl, max_ttl, renewable: true }),
             ..ExternalResult::default()
         })
+    }
+
+    pub async fn roll_back(self, outside: ExternalContext<'_>) -> Result<()> {
+        if self.may_repeat {
+            log_kept_user(outside.mount, &self.user.username);
+            return Ok(());
+        }
+        self.user.delete(outside).await
     }
 }
 

@@ -101,6 +101,12 @@ impl Recover for Ssh {
 }
 
 async fn set_ca(call: Call<'_>) -> Result<Response> {
+    // No host would trust the new key of a script that has run twice.
+    if !Authority::load(call.txn).await?.default.is_empty() {
+        return Err(Error::invalid(
+            "keys are already configured; delete them before reconfiguring, or use issuers/import",
+        ));
+    }
     let name = call.request.text("issuer_name")?.unwrap_or_default();
     add_issuer(call, &name, true).await
 }

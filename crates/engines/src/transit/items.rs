@@ -31,6 +31,11 @@ impl Items {
     /// # Errors
     /// 400 if the batch is empty, too long or not a list of objects, or if an item asks for what is not supported.
     pub fn from_request(request: &Request, kind: KeyKind) -> Result<Items> {
+        Items::with_shared_fields(request, kind, &[])
+    }
+
+    /// Like [`Items::from_request`], for a caller that applies the request's fields in `shared` to all items.
+    pub fn with_shared_fields(request: &Request, kind: KeyKind, shared: &[&str]) -> Result<Items> {
         let batch = match request.data.get("batch_input") {
             None | Some(Value::Null) => {
                 return Ok(Items { items: vec![Item(request.data.clone())], is_batch: false, partial: None });
@@ -52,6 +57,16 @@ impl Items {
             None => Err(Error::invalid(format!("failed to parse batch input: [{number}] expected an object"))),
         };
         let items: Vec<Item> = batch.iter().enumerate().map(read).collect::<Result<_>>()?;
+        // Vault ignores them there, so a client would rely on a binding or a version that its ciphertexts lack.
+        for name in ["associated_data", "key_version"].into_iter().filter(|name| !shared.contains(name)) {
+            let given = request
+                .data
+                .get(name)
+                .filter(|given| !given.is_null() && **given != "" && **given != 0 && **given != "0");
+            if given.is_some() && items.iter().any(|item| item.0.get(name) != given) {
+                return Err(Error::field(name, "does not apply to batch_input: put it into each item"));
+            }
+        }
         for field in &UNSUPPORTED_IN_ITEMS {
             items
                 .iter()

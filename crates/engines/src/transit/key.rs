@@ -10,6 +10,7 @@ use super::kind::KeyKind;
 use super::signature;
 use super::version::KeyVersion;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::rotation::timing::unless_future;
 use holdfast_backend::{MountTxn, json};
 use holdfast_base::runtime::UnixTime;
 
@@ -147,6 +148,9 @@ impl Key {
             _ if asked < i64::from(self.min_encryption) => {
                 return refuse("less than the minimum encryption key version");
             }
+            _ if asked < i64::from(self.min_decryption) => {
+                return refuse("less than the minimum decryption key version");
+            }
             _ => u32::try_from(asked).unwrap_or(self.latest),
         };
         let found = self.versions.get(&number).map(|version| (number, version));
@@ -168,7 +172,7 @@ impl Key {
 
     /// Returns whether an automatic rotation is due.
     pub fn is_rotation_due(&self, now: UnixTime) -> bool {
-        let age = self.versions.get(&self.latest).map(|latest| now.since(latest.created));
+        let age = self.versions.get(&self.latest).map(|latest| now.since(unless_future(latest.created, now)));
         let may = !self.soft_deleted && self.imported != Some(false) && self.rotates_after > 0;
         may && age.is_some_and(|age| age >= Duration::from_secs(self.rotates_after))
     }

@@ -48,7 +48,7 @@ impl Backend for Transit {
             periodic: Some(self),
             rotates_by_schedule: true,
             path_aliases: routes::PATH_ALIASES,
-            mount_recovery: MountRecovery::Warned(
+            mount_recovery: MountRecovery::Forced(
                 "a transit mount lacks the key versions since the snapshot, and accepts versions that were retired",
             ),
             named_records: &[("wrapping-key", ObjectKind::KeyVersions, "wrapping_key")],

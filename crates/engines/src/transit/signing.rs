@@ -24,7 +24,7 @@ pub(super) async fn sign(mut call: Call<'_>, name: &str, algorithm: Option<&str>
         return Err(Error::invalid(format!("key type {} does not support signing", key.kind.name())));
     }
     key.check_usable()?;
-    let (kind, items) = (key.kind, Items::from_request(call.request, key.kind)?);
+    let (kind, items) = (key.kind, Items::with_shared_fields(call.request, key.kind, &["key_version"])?);
     let form = parse_signature_form(call.request, algorithm, kind)?;
     let is_batch = items.is_batch();
     let work = move |item: &Item| {
@@ -109,7 +109,7 @@ pub(super) async fn hmac(mut call: Call<'_>, name: &str, algorithm: Option<&str>
         }
         _ => u32::try_from(asked).unwrap_or(key.latest),
     };
-    let items = Items::from_request(call.request, key.kind)?;
+    let items = Items::with_shared_fields(call.request, key.kind, &["key_version"])?;
     let work = move |item: &Item| {
         let input = item.input()?.ok_or_else(|| Error::invalid("missing input for HMAC"))?;
         let (_, version) = key.select_version(i64::from(number), Purpose::Encryption)?;

@@ -17,6 +17,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::SigningKey;
 use pkcs8::der::Encode;
+use rustls::pki_types::PrivateKeyDer;
 use serde::{Deserialize, Serialize};
 
 use super::kind::KeyKind;
@@ -115,6 +116,7 @@ impl KeyVersion {
                 let seed = info.private_key.strip_prefix(&[4, 32]).and_then(|seed| <[u8; 32]>::try_from(seed).ok());
                 Secret::new(SigningKey::from_bytes(&seed.ok_or_else(wrong)?).to_keypair_bytes().to_vec())
             }
+            _ if kind.is_rsa() || kind.is_ecdsa() => read_pkcs8(key)?,
             _ => key,
         };
         if kind.is_aead() && private.len() != kind.key_len() {
@@ -262,6 +264,28 @@ pub(crate) fn read_pem(block: &pem::Pem, entropy: &Entropy, now: UnixTime) -> Re
     let read = |kind| Some((kind, KeyVersion::import(kind, pkcs8.clone(), entropy, now).ok()?));
     let found = kinds.find_map(read);
     found.ok_or_else(|| Error::invalid("unsupported type of private key, expected RSA, ECDSA or Ed25519"))
+}
+
+/// Checks that a key is in PKCS #8. An RSA-PSS key becomes a plain RSA key, because each request chooses the padding.
+fn read_pkcs8(key: Secret) -> Result<Secret> {
+    const RSA_PSS: pkcs8::ObjectIdentifier = pkcs8::ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.10");
+    let bytes = key.danger_expose();
+    let Ok(info) = pkcs8::PrivateKeyInfo::try_from(bytes) else {
+        let found = match PrivateKeyDer::try_from(bytes) {
+            Ok(PrivateKeyDer::Pkcs1(_)) => "in PKCS #1",
+            Ok(PrivateKeyDer::Sec1(_)) => "in SEC 1",
+            _ if pem::parse(bytes).is_ok() => "in PEM",
+            _ => "damaged, encrypted or in an unknown format",
+        };
+        return Err(Error::invalid(format!(
+            "error parsing asymmetric key: it is {found}; `openssl pkcs8 -topk8 -nocrypt -outform DER` gives PKCS #8"
+        )));
+    };
+    if info.algorithm.oid != RSA_PSS {
+        return Ok(key);
+    }
+    let plain = pkcs8::der::Encode::to_der(&pkcs8::PrivateKeyInfo::new(pkcs1::ALGORITHM_ID, info.private_key));
+    plain.map(Secret::new).map_err(|error| Error::invalid(format!("error parsing asymmetric key: {error}")))
 }
 
 /// Returns the public key of a private key; `None` if the key does not have this type.

@@ -85,6 +85,7 @@ fn update_versions(
     for number in numbers {
         if let Some(version) = metadata.versions.get_mut(number) {
             change(version, call.now);
+            metadata.updated = call.now;
         }
     }
     metadata.authors.remove_unused();

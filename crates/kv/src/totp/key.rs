@@ -163,13 +163,12 @@ impl OtpauthUrl {
         let label = decode(label);
         let (issuer, account) = label.split_once(':').unwrap_or(("", &label));
         let mut found = OtpauthUrl { issuer: issuer.into(), account: account.into(), ..OtpauthUrl::default() };
-        for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
-            let value = decode(&value.replace('+', " "));
+        for (name, value) in form_urlencoded::parse(query.as_bytes()).into_owned() {
             let number = || {
                 let text = format!("an error occurred while parsing {name} value in url");
                 value.parse::<u32>().map_err(|_| Error::invalid(text))
             };
-            match name {
+            match name.as_str() {
                 "issuer" => found.issuer = value,
                 "secret" => found.secret = Some(value),
                 "period" => found.period = Some(Duration::from_secs(number()?.into())),

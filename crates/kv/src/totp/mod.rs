@@ -7,6 +7,7 @@ pub mod qr;
 use serde_json::{Value, json};
 
 use self::key::{Algorithm, Key, OtpauthUrl, decode_base32};
+use holdfast_backend::MountTxn;
 use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::fields::{self, AFTER, KEYS as NAMES, LIMIT};
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
@@ -14,6 +15,7 @@ use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::objects::Objects;
 use holdfast_backend::{Backend, Call, Description, MountRecovery, json};
+use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
 
@@ -31,6 +33,7 @@ impl Backend for Totp {
     fn describe(&self) -> Description<'_> {
         Description {
             mount_recovery: MountRecovery::Allowed,
+            unnamed_records: &[DELETED_CODES],
             split_record: Objects::of_key,
             importer: Some(&Totp),
             migrated_objects: import::KINDS,
@@ -100,6 +103,10 @@ async fn create_key(call: Call<'_>, name: &str) -> Result<Response> {
     if let Some(old) = old {
         key.used = old.used.iter().copied().filter(|step| old.code(*step) == key.code(*step)).collect();
     }
+    let used = load_deleted_codes(call.txn, call.now).await?;
+    let used: Vec<u64> =
+        used.iter().filter(|it| it.key == name && it.code == key.code(it.step)).map(|it| it.step).collect();
+    key.used.extend(used);
     let answer = if is_own { export_new_key(request, &key)? } else { None };
     call.txn.put(&storage_key(name), &zeroize::Zeroizing::new(json::encode(&key)));
     Ok(answer.map_or_else(Response::empty, Response::data))
@@ -163,7 +170,36 @@ async fn list_keys(call: Call<'_>) -> Result<Response> {
     fields::serve_list(call, FOLDER, "").await
 }
 
+/// The record of the used codes of deleted keys: an import of the same secret must not make them valid again.
+const DELETED_CODES: &str = "used-codes";
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct UsedCode {
+    key: String,
+    step: u64,
+    code: String,
+    /// Seconds since 1970.
+    valid_until: u64,
+}
+
+async fn load_deleted_codes(txn: &mut dyn MountTxn, now: UnixTime) -> Result<Vec<UsedCode>> {
+    let mut codes: Vec<UsedCode> = json::get(txn, DELETED_CODES).await?.unwrap_or_default();
+    codes.retain(|code| code.valid_until >= now.seconds().unsigned_abs());
+    Ok(codes)
+}
+
 async fn delete_key(call: Call<'_>, name: &str) -> Result<Response> {
+    let key: Option<Key> = json::get(call.txn, &storage_key(name)).await?;
+    if let Some(key) = key.filter(|key| key.used.iter().any(|step| step + key.skew >= key.time_step(call.now))) {
+        let mut codes = load_deleted_codes(call.txn, call.now).await?;
+        codes.extend(key.used.iter().map(|&step| UsedCode {
+            key: name.into(),
+            step,
+            code: key.code(step),
+            valid_until: key.step_end(step + key.skew),
+        }));
+        json::put(call.txn, DELETED_CODES, &codes);
+    }
     call.txn.delete(&storage_key(name));
     Ok(Response::empty())
 }
@@ -317,6 +353,9 @@ mod tests {
         let first = code(&mut mount);
         assert_eq!(check(&mut mount, &first).expect("an answer").data.expect("data")["valid"], true);
         assert!(check(&mut mount, &first).is_err());
+        mount.update("keys/a", json!({ "url": made["url"] })).expect("the same key");
+        assert!(check(&mut mount, &first).expect_err("used").to_string().contains("already used"));
+        mount.run(holdfast_backend::logical::Operation::Delete, "keys/a", json!({})).expect("a deletion");
         mount.update("keys/a", json!({ "url": made["url"] })).expect("the same key");
         assert!(check(&mut mount, &first).expect_err("used").to_string().contains("already used"));
         let second = {

@@ -40,7 +40,7 @@ async fn check_credentials(call: Call<'_>, salt: &Salt, name: String) -> Result<
     if role.bind_secret_id {
         let id = request.text("secret_id")?.filter(|id| !id.is_empty());
         let id = id.ok_or_else(|| Error::invalid("missing secret_id"))?;
-        let place = SecretIdLocation::of(call.txn, salt, &role, id.trim()).await?;
+        let place = SecretIdLocation::of(call.txn, salt, &role, &id).await?;
         let Some(secret): Option<SecretId> = json::get(call.txn, &place.record_key()).await? else { return Ok(None) };
         let client = &request.client.address;
         let from_there = secret.cidrs.allows_client(client) && role.secret_id_bound_cidrs.allows_client(client);

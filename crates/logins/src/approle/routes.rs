@@ -78,9 +78,9 @@ const USES: Field = Field::new(
 .main();
 const TTL: Field =
     Field::new("ttl", FieldKind::Duration, "Lifetime of the secret id; at most the role's secret_id_ttl.").main();
-const SECRET: Field = Field::new("secret_id", FieldKind::Text, "The secret id.").secret();
+const SECRET: Field = Field::new("secret_id", FieldKind::Text, "The secret id.").secret().trimmed();
 const ACCESSOR: Field =
-    Field::new("secret_id_accessor", FieldKind::Text, "Identifies a secret id without revealing it.");
+    Field::new("secret_id_accessor", FieldKind::Text, "Identifies a secret id without revealing it.").trimmed();
 
 const CREATED: &[Field] = &[
     SECRET,

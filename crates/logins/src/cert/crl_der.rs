@@ -101,10 +101,14 @@ impl Crl {
         self.issuer == [SEQUENCE, 0]
     }
 
+    pub(super) fn has_issuer_of(&self, certificate: &X509Certificate<'_>) -> bool {
+        is_same_name(&self.issuer, certificate.issuer())
+    }
+
     /// Whether the list revokes the certificate. The signature is checked when a list is stored, not here.
     pub(super) fn revokes(&self, certificate: &X509Certificate<'_>) -> bool {
         let Some(time) = self.revoked.get(without_leading_zeros(certificate.raw_serial())) else { return false };
-        let has_name = self.is_for_any_ca() || is_same_name(&self.issuer, certificate.issuer());
+        let has_name = self.is_for_any_ca() || self.has_issuer_of(certificate);
         match self.key_id.as_deref().zip(authority_key_id(certificate.extensions())) {
             None => has_name,
             Some((own, other)) if own == other => true,

@@ -165,7 +165,7 @@ fn warn_of_expired_crls(call: &Call<'_>, lists: &CrlSet) {
             mount = call.mount,
             list,
             ended = UnixTime(ends.saturating_mul(1_000_000_000)).rfc3339(),
-            "a revocation list has ended: certificates that the CA has revoked since then can still log in. Write the \
+            "a revocation list has ended: seven days after that, no certificate of its CA can log in. Write the \
              CA's newer list, or the list's URL"
         );
     }

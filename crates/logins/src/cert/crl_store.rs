@@ -15,6 +15,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Call, MountTxn, json as record};
 use holdfast_base::limits;
 use holdfast_base::runtime::TaskLock;
+use holdfast_base::runtime::UnixTime;
 
 /// Folder of the lists by their names. A value is a list in DER, or [`CrlParts`].
 pub(super) const LISTS: &str = "crl/";
@@ -73,7 +74,27 @@ pub(super) struct CrlSet {
     part_ids: BTreeSet<String>,
 }
 
+/// Time for which a list that has ended still counts, so that a short outage of a CA stops no login.
+const GRACE_SECONDS: i64 = 7 * 24 * 3600;
+
 impl CrlSet {
+    /// # Errors
+    /// If all lists of a CA in the chain ended long ago, so that nobody knows what it has revoked.
+    pub(super) fn check_current(&self, chain: &[Vec<u8>], now: UnixTime) -> Result<()> {
+        let is_stale = |crl: &Crl| crl.ends.is_some_and(|ends| ends < now.seconds() - GRACE_SECONDS);
+        for (name, stale) in self.by_name.iter().filter(|(_, crl)| is_stale(crl)) {
+            for (_, certificate) in chain.iter().filter_map(|der| x509_parser::parse_x509_certificate(der).ok()) {
+                let mut own = self.by_name.values().filter(|crl| crl.has_issuer_of(&certificate));
+                if stale.has_issuer_of(&certificate) && own.all(is_stale) {
+                    return Err(Error::invalid(format!(
+                        "the revocation list {name:?} ended over seven days ago: an operator must replace or delete it"
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Whether any list revokes the certificate.
     pub(super) fn is_revoked(&self, certificate: &X509Certificate<'_>) -> bool {
         self.by_name.values().any(|crl| crl.revokes(certificate))

@@ -13,7 +13,7 @@ use x509_parser::num_bigint::BigUint;
 use super::crl_store::LISTS_MAX;
 use super::login::ROLE;
 use super::{Cert, crl_source, crl_store};
-use holdfast_backend::import::kinds::{Class, Kind, Transfer, login_objects, named, single};
+use holdfast_backend::import::kinds::{Caveat, Class, Kind, Transfer, login_objects, named, single};
 use holdfast_backend::import::{Draft, ForeignLogin, Import, ImportError, ImportResult, Importer, Object};
 use holdfast_backend::logical::Request;
 use holdfast_backend::signature::ED25519;
@@ -45,12 +45,16 @@ const CERTIFICATE_ID: [&str; 4] = ["serial_number", "authority_key_id", "subject
 /// Longest serial number, in decimal digits. RFC 5280 allows 20 bytes, which are 49 digits.
 const SERIAL_DIGITS_MAX: usize = 100;
 
+const ENDED_LISTS: &str =
+    "seven days after the end of a CA's last CRL, its certificates cannot log in: keep the lists current";
+
 pub(super) const KINDS: &[Kind] = &[
     Kind { restricts: true, ignored: &["ocsp_cache_size", "role_cache_size"], ..single("config") },
     Kind {
         class: Class::Crl,
         transfer: Transfer::ByHand("the API gives only the serial numbers of a CRL: write it again"),
         restricts: true,
+        caveats: &[Caveat { applies: |_| true, advice: ENDED_LISTS }],
         ..named("crls", "CRLs")
     },
     Kind { defaults: &[("ocsp_max_retries", "4")], ..login_objects("certs", "roles") },
@@ -62,6 +66,9 @@ impl Importer for Cert {
         let keys = import.source.keys("crls/", "", LISTS_MAX + 1)?;
         if keys.len() > LISTS_MAX {
             return Err(ImportError::unusable(format!("the mount has more than {LISTS_MAX} revocation lists")));
+        }
+        if !keys.is_empty() {
+            import.note_change("crls", ENDED_LISTS);
         }
         let mut lists = Draft::default();
         for key in &keys {

@@ -66,6 +66,7 @@ async fn find_matching_role(
             if shown.matches_role(&role)
                 && trust::is_trusted(&role.certificate, &lists, call.kept, shown, chain, call.now)?
             {
+                lists.check_current(chain, call.now)?;
                 return Ok(Some((name, role)));
             }
         }

@@ -640,3 +640,19 @@ fn the_ocsp_service_is_asked_at_each_login_and_renewal() {
     mount.external_reply = Some(ocsp_response(&ca, &question, revoked(), 60, now));
     assert!(mount.login("login", json!({})).is_err());
 }
+
+#[test]
+fn a_list_that_ended_long_ago_stops_the_logins_of_its_ca() {
+    let (ca, other) = (new_root_ca("ca"), new_root_ca("other"));
+    let mut mount = mount(&ca, json!({}));
+    mount.update("crls/other", json!({"crl": build_crl(&other, &[], 2001, 2002)})).unwrap();
+    mount.update("crls/own", json!({"crl": build_crl(&ca, &[], 2023, 2033)})).unwrap();
+    let end = date_time_ymd(2033, 1, 1).unix_timestamp();
+    let after_days = |days: i64| holdfast_base::runtime::UnixTime((end + days * 86_400) * 1_000_000_000);
+    mount.now = after_days(6);
+    assert!(log_in(&mut mount, &ca, client_params("a")).is_ok());
+    mount.now = after_days(8);
+    assert!(log_in(&mut mount, &ca, client_params("a")).unwrap_err().to_string().contains("\"own\" ended"));
+    mount.update("crls/newer", json!({"crl": build_crl(&ca, &[], 2033, 2034)})).unwrap();
+    assert!(log_in(&mut mount, &ca, client_params("a")).is_ok());
+}

@@ -27,7 +27,7 @@ use holdfast_base::secret::Secret;
 use holdfast_outbound::{BufferedResponse, Request, TransportError, percent_encode};
 
 /// Time that a user has at the provider's pages.
-const PATIENCE: Duration = Duration::from_secs(300);
+const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Comes between the state and a namespace. The client's page reads that to address the callback; the server ignores it.
 const NAMESPACE_IN_STATE: &str = ",ns=";
@@ -255,7 +255,7 @@ pub(super) async fn handle_callback(mut call: Call<'_>) -> Result<Effect> {
     if bound.bound_audiences.is_empty() {
         bound.bound_audiences = vec![config.oidc_client_id.clone()];
     }
-    claims::check(&claims, &bound, &config.bound_issuer, call.now)?;
+    claims::check(&claims, &bound, &config, call.now)?;
     login::build_login(&claims, bound, state.role)
 }
 
@@ -307,7 +307,7 @@ fn check_id_token(
     now: UnixTime,
 ) -> Result<()> {
     let text = |name: &str| claims.get(name).and_then(Value::as_str).unwrap_or_default();
-    if text("iss").trim_end_matches('/') != config.oidc_discovery_url.trim_end_matches('/') {
+    if text("iss").trim_end_matches('/') != keys::split_discovery_url(&config.oidc_discovery_url).0 {
         return Err(invalid_claims("the issuer is not the provider"));
     }
     if !claims.get("exp").and_then(Value::as_f64).is_some_and(|seconds| seconds > 0.0) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use super::config::Config;
 use super::role::Role;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::role::matches_glob;
@@ -18,12 +19,10 @@ const LEEWAY: Duration = Duration::from_secs(150);
 
 /// # Errors
 /// 400 with the name of the claim that does not match, but without its value.
-pub(super) fn check(claims: &Map<String, Value>, role: &Role, issuer: &str, now: UnixTime) -> Result<()> {
+pub(super) fn check(claims: &Map<String, Value>, role: &Role, config: &Config, now: UnixTime) -> Result<()> {
     check_time(claims, role, now)?;
     let text = |name: &str| claims.get(name).and_then(Value::as_str).unwrap_or_default();
-    if !issuer.is_empty() && text("iss") != issuer {
-        return Err(invalid_claims("the issuer is not the bound one"));
-    }
+    check_issuer(text("iss"), config)?;
     if !role.bound_subject.is_empty() && text("sub") != role.bound_subject {
         return Err(invalid_claims("the subject is not the bound one"));
     }
@@ -48,6 +47,40 @@ pub(super) fn check(claims: &Map<String, Value>, role: &Role, issuer: &str, now:
         }
     }
     Ok(())
+}
+
+/// Providers sign for all their tenants with the same keys, so a signature alone does not tell the issuer.
+fn check_issuer(issuer: &str, config: &Config) -> Result<()> {
+    let (discovered, _) = super::keys::split_discovery_url(&config.oidc_discovery_url);
+    let (expected, fits) = match config.bound_issuer.as_str() {
+        "" => {
+            let issuer = issuer.trim_end_matches('/');
+            let is_same_tenant = entra_tenant(issuer).is_some_and(|tenant| Some(tenant) == entra_tenant(discovered));
+            (discovered, discovered.is_empty() || issuer == discovered || is_same_tenant)
+        }
+        bound => (bound, issuer == bound),
+    };
+    let shown = || issuer.chars().take(ISSUER_SHOWN).collect::<String>();
+    if fits {
+        Ok(())
+    } else {
+        Err(invalid_claims(&format!("the issuer is {:?}, not {expected:?} (bound_issuer)", shown())))
+    }
+}
+
+/// Longest part of a token's issuer that an error repeats.
+const ISSUER_SHOWN: usize = 256;
+
+/// Returns the tenant of an issuer of Entra, which names it differently in the two versions of its tokens.
+fn entra_tenant(issuer: &str) -> Option<&str> {
+    let (host, path) = issuer.strip_prefix("https://")?.split_once('/')?;
+    match host {
+        "sts.windows.net" | "sts.chinacloudapi.cn" => Some(path),
+        "login.microsoftonline.com" | "login.microsoftonline.us" | "login.partner.microsoftonline.cn" => {
+            path.strip_suffix("/v2.0")
+        }
+        _ => None,
+    }
 }
 
 fn check_time(claims: &Map<String, Value>, role: &Role, now: UnixTime) -> Result<()> {

@@ -66,15 +66,25 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
 pub(super) async fn write(call: Call<'_>) -> Result<Effect> {
     let request = call.request;
     let text = |field: &str| Ok::<_, Error>(request.text(field)?.unwrap_or_default());
+    // A script that only replaces a key must not lift a restriction.
+    let old: Config = record::get(call.txn, CONFIG).await?.unwrap_or_default();
+    let (jwks_url, oidc_discovery_url) = (text("jwks_url")?, text("oidc_discovery_url")?.trim().to_string());
+    let text_or = |field: &str, kept: Option<String>| Ok::<_, Error>(request.text(field)?.or(kept).unwrap_or_default());
     let config = Config {
-        jwks_url: text("jwks_url")?,
-        jwks_ca_pem: text("jwks_ca_pem")?,
+        jwks_ca_pem: text_or(
+            "jwks_ca_pem",
+            (jwks_url == old.jwks_url && !jwks_url.is_empty()).then_some(old.jwks_ca_pem),
+        )?,
+        jwks_url,
         jwks_pairs: parse_jwks_pairs(call.request)?,
         jwt_validation_pubkeys: non_empty_pems(call.request.list("jwt_validation_pubkeys")?),
-        oidc_discovery_url: text("oidc_discovery_url")?.trim().to_string(),
-        oidc_discovery_ca_pem: text("oidc_discovery_ca_pem")?,
-        bound_issuer: text("bound_issuer")?,
-        jwt_supported_algs: request.list("jwt_supported_algs")?.unwrap_or_default(),
+        oidc_discovery_ca_pem: text_or(
+            "oidc_discovery_ca_pem",
+            (oidc_discovery_url == old.oidc_discovery_url).then_some(old.oidc_discovery_ca_pem),
+        )?,
+        oidc_discovery_url,
+        bound_issuer: text_or("bound_issuer", Some(old.bound_issuer))?,
+        jwt_supported_algs: request.list("jwt_supported_algs")?.unwrap_or(old.jwt_supported_algs),
         default_role: text("default_role")?.to_lowercase(),
         oidc_client_id: text("oidc_client_id")?,
         oidc_client_secret: text("oidc_client_secret")?,
@@ -103,7 +113,10 @@ pub(super) async fn write(call: Call<'_>) -> Result<Effect> {
             return Err(Error::field("jwks_ca_pem", "cannot be used with jwks_pairs: write it into each pair"));
         }
         if !config.bound_issuer.is_empty() {
-            return Err(Error::field("bound_issuer", "cannot be used with jwks_pairs: use bound_claims of the roles"));
+            return Err(Error::field(
+                "bound_issuer",
+                "cannot be used with jwks_pairs: clear it, and use bound_claims of the roles",
+            ));
         }
     }
     config.check_provider()?;

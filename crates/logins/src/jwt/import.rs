@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Jwt;
-use holdfast_backend::import::kinds::{Kind, Transfer, login_objects, single, unserved};
+use holdfast_backend::import::kinds::{Caveat, Kind, Transfer, login_objects, single, text, unserved};
 use holdfast_backend::import::{ForeignLogin, Import, ImportResult, Importer};
 
 pub(super) const KINDS: &[Kind] = &[
@@ -13,6 +13,10 @@ pub(super) const KINDS: &[Kind] = &[
             advice: "the API gives no oidc_client_secret: write this setting",
         },
         ignored: &["status"],
+        caveats: &[Caveat {
+            applies: |config| !text(config, "oidc_discovery_url").is_empty() && text(config, "bound_issuer").is_empty(),
+            advice: "only tokens of the issuer in oidc_discovery_url log in: if theirs is another, set bound_issuer",
+        }],
         ..single("config")
     },
     Kind { defaults: &[("callback_mode", "client")], ..login_objects("role", "roles") },

@@ -148,11 +148,17 @@ pub(super) fn build_http_client(question: &Value, outside: &ExternalContext<'_>)
     http_client::client(outside, ca.map(|pem| pem.as_bytes().to_vec()))
 }
 
+/// Returns the issuer, and the query with its `?`. Entra needs `?appid=` for an application with its own signing key.
+pub(super) fn split_discovery_url(url: &str) -> (&str, &str) {
+    let (issuer, query) = url.split_at(url.find('?').unwrap_or(url.len()));
+    (issuer.trim_end_matches('/'), query)
+}
+
 /// The configuration of an OpenID issuer.
 pub(super) async fn fetch_discovery_document(http: &Http, issuer: &str) -> Result<Value> {
     // The configuration has the URL as the client wrote it, since tools such as Terraform compare both.
-    let issuer = issuer.trim_end_matches('/');
-    let found = fetch_json(http, &format!("{issuer}/.well-known/openid-configuration")).await?;
+    let (issuer, query) = split_discovery_url(issuer);
+    let found = fetch_json(http, &format!("{issuer}/.well-known/openid-configuration{query}")).await?;
     // Otherwise, an issuer could make this server trust the keys of another issuer.
     match found["issuer"].as_str().map(|name| name.trim_end_matches('/')) == Some(issuer) {
         true => Ok(found),

@@ -53,7 +53,7 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
         }
     };
     config.normalize_groups(&mut claims, &role.groups_claim, &Value::Null);
-    claims::check(&claims, &role, &config.bound_issuer, call.now)?;
+    claims::check(&claims, &role, &config, call.now)?;
     build_login(&claims, role, name)
 }
 

@@ -40,7 +40,11 @@ const CONFIG_FIELDS: &[Field] = &[
     )
     .multiline()
     .user_data(),
-    Field::new("bound_issuer", FieldKind::Text, "The issuer that tokens must name in `iss`."),
+    Field::new(
+        "bound_issuer",
+        FieldKind::Text,
+        "The issuer that tokens must name in `iss`; by default the discovered one.",
+    ),
     Field::new(
         "jwt_supported_algs",
         FieldKind::List,
@@ -206,7 +210,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         verbs: &[
             read("Returns the configuration without secrets.", serve!(config::read))
                 .with_response_fields(joined![CONFIG_FIELDS, &[STATUS]]),
-            update("Replaces the configuration.", serve!(config::write)).daily("Issuer").replaces_object(),
+            update(
+                "Replaces the configuration, but keeps the bound issuer, algorithms and CAs that it does not name.",
+                serve!(config::write),
+            )
+            .daily("Issuer")
+            .replaces_object(),
         ],
     },
     roles::list_endpoint::<Role>("role"),

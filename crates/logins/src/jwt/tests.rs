@@ -558,3 +558,56 @@ fn a_bound_number_is_compared_by_its_value() {
         assert_eq!(log_in(&mut mount, &issuer.sign(claims)).is_ok(), is_accepted, "{given}");
     }
 }
+
+#[test]
+fn a_new_key_keeps_the_bound_issuer() {
+    let issuer = Issuer::new();
+    let mut mount = mount(&issuer, role());
+    let mut foreign = claims(&mount);
+    foreign["iss"] = "them".into();
+    for (mut config, is_accepted) in [(json!({}), false), (json!({"bound_issuer": ""}), true)] {
+        config["jwt_validation_pubkeys"] = json!([issuer.0.public_key_pem()]);
+        mount.update("config", config).unwrap();
+        assert_eq!(log_in(&mut mount, &issuer.sign(foreign.clone())).is_ok(), is_accepted);
+    }
+}
+
+#[test]
+fn discovery_binds_the_issuer() {
+    const ENTRA: &str = "https://login.microsoftonline.com/ours/v2.0";
+    let issuer = Issuer::new();
+    for (url, bound, named, is_accepted) in [
+        ("https://login.test/", "", "https://login.test", true),
+        ("https://login.test", "", "https://login.test/other", false),
+        ("https://login.test", "", "", false),
+        ("https://login.test", "login.test", "login.test", true),
+        (&format!("{ENTRA}?appid=1"), "", ENTRA, true),
+        (ENTRA, "", "https://sts.windows.net/ours/", true),
+        (ENTRA, "", "https://sts.windows.net/theirs/", false),
+        (ENTRA, "", "https://login.microsoftonline.com/theirs/v2.0", false),
+    ] {
+        let mut mount = mount(&issuer, role());
+        mount.external_reply = Some(json!({"keys": key_set(&issuer)["keys"]}));
+        mount.update("config", json!({"oidc_discovery_url": url, "bound_issuer": bound})).unwrap();
+        let mut claims = claims(&mount);
+        claims["iss"] = named.into();
+        match log_in(&mut mount, &issuer.sign(claims)) {
+            Ok(_) => assert!(is_accepted, "{named}"),
+            Err(error) => assert!(!is_accepted && error.contains(url) && error.contains(named), "{named}: {error}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_query_of_a_discovery_url_stays_last() {
+    let web = FakeWebServer::new(|asked| match asked.line.as_str() {
+        "GET /ours/.well-known/openid-configuration?appid=1" => {
+            make_response(200, json!({"issuer": "http://login.test/ours", "jwks_uri": "http://login.test/keys"}))
+        }
+        "GET /keys" => make_response(200, key_set(&Issuer::new())),
+        _ => make_response(404, json!({})),
+    });
+    let question = json!({"issuer": "http://login.test/ours?appid=1", "ca": ""});
+    let reply = TestMount::new(Jwt).query_external(&question, &web.runtime()).await.unwrap();
+    assert!(reply["keys"].is_array(), "{reply}");
+}

@@ -26,6 +26,7 @@ pub(super) const KINDS: &[Kind] = &[
             ("request_timeout", "90"),
             ("userfilter", "({{.UserAttr}}={{.Username}})"),
         ],
+        caveats: &[holdfast_ldap::settings::PLAIN_TEXT],
         ..single("config")
     },
 ];

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::config::{self, Config, DEREFERENCE, fill_filter_template};
+use super::entries::EntryIdentity;
 use super::mappings::{self, MappingKind};
 use super::names::{NO_ATTRIBUTES, UserEntry, UserNames, build_user_filter};
 use super::refused_passwords::RefusedPasswords;
@@ -69,6 +70,9 @@ struct UserLookup {
     #[serde(default)]
     login_names: Vec<String>,
     groups: Vec<String>,
+    /// Empty at a renewal, and if no search has found the entry.
+    #[serde(default)]
+    entry: EntryIdentity,
 }
 
 impl UserLookup {
@@ -77,7 +81,7 @@ impl UserLookup {
     }
 }
 
-pub(super) async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
+pub(super) async fn log_in(mut call: Call<'_>, name: &str) -> Result<Effect> {
     fields::check_write_path(name)?;
     let config = require_config(call.txn).await?;
     let password = call.request.required_text("password")?;
@@ -108,7 +112,11 @@ pub(super) async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     if !config.binddn.is_empty() {
         remembered.insert(SINCE.into(), call.now.seconds().to_string());
     }
-    let login = build_login(call.txn, call.accessor, config, &name, answer).await?;
+    let entry = answer.entry.clone();
+    let mut login = build_login(call.txn, call.accessor, config.clone(), &name, answer).await?;
+    if let Some(alias) = &mut login.alias {
+        alias.name = entry.bind_alias(&mut call, &config, std::mem::take(&mut alias.name)).await?;
+    }
     Ok(Effect::Login(Box::new(Login { tried: Some(tried), remembered, ..login })))
 }
 
@@ -281,7 +289,8 @@ async fn check_user(
     }
     let needs_names = config.username_as_alias && by_search && !is_renewal;
     let user = user.unwrap_or_default();
-    let dn = if user.dn.is_empty() { dn } else { user.dn };
+    let is_found = !user.dn.is_empty();
+    let dn = if is_found { user.dn } else { dn };
     let name = user.values.into_iter().next().unwrap_or_default();
     let has_other_name = !name.is_empty() && name != username;
     // The user may not be allowed to search.
@@ -292,6 +301,10 @@ async fn check_user(
         // A failed bind leaves the connection anonymous, and the search would miss the user's groups.
         return Err(binddn_error());
     }
+    let identity = match is_found && !is_renewal {
+        true => EntryIdentity::read(&mut directory, &dn, dereference).await?,
+        false => EntryIdentity::default(),
+    };
     let entry = UserEntry { config, dn: &dn, dereference };
     // No spelling may escape the groups and the mapping of the usual one.
     let is_respelled = has_other_name && entry.has_login_name(&mut directory, &name).await?;
@@ -321,6 +334,7 @@ async fn check_user(
             .split_once('=')
             .is_some_and(|(first, _)| first.eq_ignore_ascii_case(config.userattr())),
         groups,
+        entry: identity,
     })
 }
 
@@ -480,7 +494,8 @@ fn unescape_dn_value(text: &str) -> String {
             }
         }
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    // Two groups must not get the same name.
+    String::from_utf8(bytes).unwrap_or_else(|_| text.to_string())
 }
 
 #[cfg(test)]

@@ -66,15 +66,10 @@ pub(super) async fn read(call: Call<'_>, name: &str, kind: MappingKind) -> Resul
 
 pub(super) async fn write(call: Call<'_>, name: &str, kind: MappingKind) -> Result<Response> {
     let key = storage_key(call.txn, kind, fields::check_write_path(name)?).await?;
-    let mut known: PolicyMapping = record::get(call.txn, &key).await?.unwrap_or_default();
-    if let Some(policies) = call.request.list("policies")? {
-        known.policies = holdfast_backend::policy::name::normalize_for_token(&policies);
-    }
-    if kind == MappingKind::User
-        && let Some(groups) = call.request.list("groups")?
-    {
-        known.groups = groups;
-    }
+    // As in Vault, a grant that the write leaves out ends.
+    let policies = call.request.list("policies")?.unwrap_or_default();
+    let groups = if kind == MappingKind::User { call.request.list("groups")?.unwrap_or_default() } else { Vec::new() };
+    let known = PolicyMapping { policies: holdfast_backend::policy::name::normalize_for_token(&policies), groups };
     record::put(call.txn, &key, &known);
     Ok(Response::empty())
 }

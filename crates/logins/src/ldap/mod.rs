@@ -1,6 +1,7 @@
 //! `ldap`: people log in with their name and password in an LDAP directory.
 
 mod config;
+mod entries;
 mod import;
 mod login;
 mod mappings;
@@ -47,6 +48,7 @@ impl Backend for Ldap {
                 ("user/", ObjectKind::Users, "users/"),
                 ("group/", ObjectKind::Groups, "groups/"),
             ],
+            unnamed_records: &[entries::FOLDER],
             split_record: |record| {
                 // The directory may have the password of an unfinished rotation already.
                 let (config, name) =

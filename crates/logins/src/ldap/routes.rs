@@ -146,10 +146,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 serve!(mappings::read, param(0), value(mappings::MappingKind::User)),
             )
             .with_response_fields(USER_FIELDS),
-            update(
-                "Adds a user, or changes the given fields.",
-                serve!(mappings::write, param(0), value(mappings::MappingKind::User)),
-            ),
+            update("Adds or replaces a user.", serve!(mappings::write, param(0), value(mappings::MappingKind::User)))
+                .replaces_object(),
             delete(
                 "Deletes the policies and groups.",
                 serve!(mappings::delete, param(0), value(mappings::MappingKind::User)),
@@ -171,10 +169,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         verbs: &[
             read("Returns the policies.", serve!(mappings::read, param(0), value(mappings::MappingKind::Group)))
                 .with_response_fields(&[POLICIES]),
-            update(
-                "Adds a group, or changes its policies.",
-                serve!(mappings::write, param(0), value(mappings::MappingKind::Group)),
-            ),
+            update("Adds or replaces a group.", serve!(mappings::write, param(0), value(mappings::MappingKind::Group)))
+                .replaces_object(),
             delete("Deletes the policies.", serve!(mappings::delete, param(0), value(mappings::MappingKind::Group))),
         ],
     },

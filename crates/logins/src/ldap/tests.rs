@@ -25,8 +25,7 @@ async fn log_in(mount: &mut TestMount<Ldap>, runtime: &Runtime) -> Result<holdfa
 
 fn mount_with_binddn() -> TestMount<Ldap> {
     let mut mount = TestMount::new(Ldap);
-    let config =
-        json!({"url": "ldap://directory.test", "userdn": "ou=people", "binddn": "cn=vault", "bindpass": "own"});
+    let config = json!({"url": "ldap://directory.test", "starttls": false, "userdn": "ou=people", "binddn": "cn=vault", "bindpass": "own"});
     mount.update("config", config).unwrap();
     mount
 }
@@ -46,7 +45,7 @@ async fn an_entry_without_a_name_gets_no_alias() {
 #[test]
 fn an_empty_password_is_never_sent() {
     let mut mount = TestMount::new(Ldap);
-    mount.update("config", json!({"url": "ldap://directory.test", "userdn": "ou=people"})).unwrap();
+    mount.update("config", json!({"url": "ldap://directory.test", "starttls": false, "userdn": "ou=people"})).unwrap();
     for password in [json!(""), Value::Null] {
         let refused = mount.login("login/ann", json!({ "password": password })).unwrap_err();
         assert_eq!(refused, Error::invalid("password cannot be of zero length"));
@@ -82,7 +81,7 @@ fn passwords_of_the_configuration_are_not_shown() {
 #[test]
 fn failed_logins_are_counted_by_the_name_in_the_directory() {
     let mut mount = TestMount::new(Ldap);
-    mount.update("config", json!({"url": "ldap://directory.test"})).unwrap();
+    mount.update("config", json!({"url": "ldap://directory.test", "starttls": false})).unwrap();
     for (found, typed) in [("Ann Lee", "Änn lee"), ("", "Ann  Lee")] {
         mount.external_reply = Some(json!({"holds": false, "name": "", "found": found, "groups": []}));
         let refused =
@@ -107,7 +106,7 @@ async fn a_name_that_the_directory_lacks_is_unknown() {
 #[test]
 fn a_renewal_asks_the_directory_again() {
     let mut mount = TestMount::new(Ldap);
-    let config = json!({"url": "ldap://directory.test", "binddn": "cn=vault", "bindpass": "own", "token_ttl": "1h"});
+    let config = json!({"url": "ldap://directory.test", "starttls": false, "binddn": "cn=vault", "bindpass": "own", "token_ttl": "1h"});
     mount.update("config", config).unwrap();
     mount.update("groups/dev", json!({"policies": "dev"})).unwrap();
     let says =
@@ -133,7 +132,7 @@ fn a_renewal_asks_the_directory_again() {
 async fn a_refused_password_is_sent_again_only_after_a_login_or_an_hour() {
     let directory = |code: u8| runtime_with_directory(move |asked| vec![encode_result(asked, code)]);
     let (accepting, refusing, mut mount) = (directory(0), directory(49), TestMount::new(Ldap));
-    mount.update("config", json!({"url": "ldap://directory.test", "userdn": "ou=people"})).unwrap();
+    mount.update("config", json!({"url": "ldap://directory.test", "starttls": false, "userdn": "ou=people"})).unwrap();
     for _ in 0..2 {
         let remembered = log_in(&mut mount, &accepting).await.unwrap().remembered;
         mount.external_reply = None;
@@ -151,7 +150,7 @@ async fn a_refused_password_is_sent_again_only_after_a_login_or_an_hour() {
 #[test]
 fn a_renewal_without_binddn_uses_the_password() {
     let mut mount = TestMount::new(Ldap);
-    mount.update("config", json!({"url": "ldap://directory.test", "userdn": "ou=people"})).unwrap();
+    mount.update("config", json!({"url": "ldap://directory.test", "starttls": false, "userdn": "ou=people"})).unwrap();
     mount.external_reply = Some(json!({"holds": true, "name": "", "found": "", "groups": []}));
     let mut remembered = mount.login("login/ann", json!({"password": "sesame"})).unwrap().remembered;
     mount.external_reply = None;
@@ -209,7 +208,9 @@ async fn the_user_filter_keeps_people_out_in_each_configuration() {
         json!({}),
     ] {
         let mut mount = TestMount::new(Ldap);
-        mount.update("config", json!({"url": "ldap://directory.test", "userdn": "ou=people"})).unwrap();
+        mount
+            .update("config", json!({"url": "ldap://directory.test", "starttls": false, "userdn": "ou=people"}))
+            .unwrap();
         mount.update("config", settings.clone()).unwrap();
         assert!(log_in(&mut mount, &runtime).await.is_ok(), "{settings}");
         let staff = json!({"userfilter": "(&({{.UserAttr}}={{.Username}})(memberOf=cn=staff))"});
@@ -234,7 +235,7 @@ async fn a_principal_needs_exactly_one_entry_below_userdn() {
         });
         for settings in [json!({}), json!({"discoverdn": true}), json!({"binddn": "cn=vault", "bindpass": "own"})] {
             let mut mount = TestMount::new(Ldap);
-            let config = json!({"url": "ldap://directory.test", "userdn": "ou=people", "upndomain": "shop.test"});
+            let config = json!({"url": "ldap://directory.test", "starttls": false, "userdn": "ou=people", "upndomain": "shop.test"});
             mount.update("config", config).unwrap();
             mount.update("config", settings.clone()).unwrap();
             let is_admitted = log_in(&mut mount, &runtime).await.is_ok();
@@ -254,7 +255,7 @@ async fn a_login_without_binddn_belongs_to_the_entry_with_the_password() {
         _ => vec![encode_entry("cn=ann,ou=guests,ou=people", "cn", "another Ann"), encode_result(asked, 0)],
     });
     let mut mount = TestMount::new(Ldap);
-    mount.update("config", json!({"url": "ldap://directory.test", "userdn": "ou=people"})).unwrap();
+    mount.update("config", json!({"url": "ldap://directory.test", "starttls": false, "userdn": "ou=people"})).unwrap();
     assert_eq!(log_in(&mut mount, &runtime).await.unwrap().alias.unwrap().name, "Ann");
 }
 
@@ -291,7 +292,7 @@ async fn a_search_continues_in_pages() {
     for size in [0, 100] {
         let mut mount = TestMount::new(Ldap);
         let config = json!({
-            "url": "ldap://directory.test", "userdn": "ou=people", "groupdn": "ou=groups", "binddn": "cn=vault",
+            "url": "ldap://directory.test", "starttls": false, "userdn": "ou=people", "groupdn": "ou=groups", "binddn": "cn=vault",
             "bindpass": "own", "max_page_size": size,
         });
         mount.update("config", config).unwrap();
@@ -410,7 +411,7 @@ async fn a_directory_without_the_password_operation_gets_an_attribute() {
             vec![encode_result(asked, if is_expected { 0 } else { 2 })]
         });
         let mut mount = mount_with_binddn();
-        let config = json!({"url": "ldap://directory.test", "binddn": "cn=vault", "bindpass": "own", "schema": schema,
+        let config = json!({"url": "ldap://directory.test", "starttls": false, "binddn": "cn=vault", "bindpass": "own", "schema": schema,
             "next_bindpass": "new"});
         mount.store("config", &holdfast_backend::json::encode(&config));
         let (intent, _) = begin_rotation(&mut mount);

@@ -61,6 +61,11 @@ pub async fn ignores_case(txn: &mut BarrierTxn, accessor: &str) -> Result<bool, 
     Ok(case_rule(txn, accessor).await? == CaseRule::Ignored)
 }
 
+/// Returns whether an operator has written `ignore_case=false`.
+pub async fn are_different_people(txn: &mut BarrierTxn, accessor: &str) -> Result<bool, BarrierError> {
+    Ok(txn.get(&setting_key(accessor)).await?.is_some_and(|stored| stored[..] == [CaseRule::Exact as u8]))
+}
+
 pub fn set_ignores_case(txn: &mut impl RecordWriter, accessor: &str, ignores_case: bool) {
     set_case_rule(txn, accessor, if ignores_case { CaseRule::Ignored } else { CaseRule::Exact });
 }

@@ -72,6 +72,11 @@ pub fn new_id(entropy: &Entropy, path: &str) -> String {
     format!("{}/{}", path.trim_end_matches('/'), entropy.base62(RANDOM_CHARACTERS))
 }
 
+/// Returns the last part of the path that gave a lease, which is usually its role.
+pub fn role_name(id: &str) -> &str {
+    id.rsplit('/').nth(1).unwrap_or_default()
+}
+
 /// Returns the path at which the secret of this lease was read.
 pub fn path_of(id: &str) -> &str {
     id.rsplit_once('/').map_or("", |(path, _)| path)

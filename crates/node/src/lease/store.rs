@@ -1,9 +1,13 @@
 //! Creates, changes and removes leases within a transaction.
 
+use serde_json::Value;
+
 use super::keys::{self, DueTime};
 use super::{Lease, MountId};
 use crate::record_writer::RecordWriter;
+use holdfast_backend::logical::Result;
 use holdfast_base::records::codec;
+use holdfast_base::records::schema::{self, Kind};
 use holdfast_raft::barrier::{BarrierError, BarrierTxn};
 
 /// Creates a lease. The caller has checked that the token is valid, and has the token in the read set.
@@ -21,6 +25,38 @@ pub async fn get(txn: &mut BarrierTxn, id: &str) -> Result<Option<Lease>, Barrie
     let key = keys::record_key(id);
     let stored = txn.get(&key).await?;
     Ok(stored.map(|stored| codec::decode(&key, &stored)).transpose()?)
+}
+
+/// Returns whether the secret of one of a mount's leases `matches`. The leases do not join the read set, which has no room
+/// for them.
+///
+/// # Errors
+/// If the store or the barrier fails, or a record cannot be read.
+pub async fn any_secret(
+    txn: &mut BarrierTxn,
+    mount: &MountId,
+    mut matches: impl FnMut(&Value) -> bool + Send,
+) -> Result<bool> {
+    const PAGE: usize = 256;
+    // A failed revocation moves its lease from the first index to the second.
+    for index in [Kind::LeaseDue, Kind::LeaseRetry] {
+        let mut from = keys::mount_prefix(index, mount).to_vec();
+        let to = schema::prefix_end(&from);
+        loop {
+            let page = txn.raw_txn().state().keys(&from, &to, PAGE).await?;
+            let Some(last) = page.last() else { break };
+            from = schema::key_after(last);
+            for key in page.iter().filter_map(|key| Some(keys::record_key(keys::parse_schedule_key(key)?.2))) {
+                for (key, stored) in txn.scan_untracked(&key, &schema::key_after(&key), 1).await? {
+                    let lease: Lease = codec::decode(&key, &stored)?;
+                    if matches(&serde_json::from_slice(&lease.secret).unwrap_or_default()) {
+                        return Ok(true);
+                    }
+                }
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Returns whether a client or an operator has asked to end the lease.

@@ -35,6 +35,7 @@ impl EngineMemory {
     /// Deletes the data of the mount with this UUID.
     pub(super) fn forget(&self, uuid: &[u8]) {
         self.caches.lock().remove(uuid);
+        self.last_ticks.lock().remove(uuid);
     }
 
     /// Returns whether the periodic work of a mount is due.

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use serde_json::Value;
 
+use crate::lease::{MountId, store};
 use crate::namespace::Namespace;
 use crate::state::SharedState;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{MountTxn, passwords};
-use holdfast_base::records::{codec, schema};
+use holdfast_base::records::codec;
+use holdfast_base::records::schema::{self, Kind};
 use holdfast_raft::barrier::BarrierTxn;
 
 /// The most keys that a commit can check in one range.
@@ -18,6 +21,7 @@ const CHECKED_NAMES_MAX: u32 = 65_536;
 /// Implements [`MountTxn`] on top of a [`BarrierTxn`].
 pub struct MountView<'a> {
     txn: &'a mut BarrierTxn,
+    mount: MountId,
     prefix: Vec<u8>,
     state: Option<&'a SharedState>,
     accepts_data_text: bool,
@@ -39,6 +43,7 @@ impl<'a> MountView<'a> {
     pub fn new(txn: &'a mut BarrierTxn, namespace: u32, mount: &[u8; 16]) -> MountView<'a> {
         MountView {
             txn,
+            mount: *mount,
             prefix: schema::mount_prefix(namespace, mount),
             state: None,
             accepts_data_text: false,
@@ -156,6 +161,17 @@ impl MountTxn for MountView<'_> {
         Box::pin(async move {
             let state = self.state.ok_or_else(|| Error::Internal("only an intent can confirm its reads".into()))?;
             state.confirm_reads(self.txn).await
+        })
+    }
+
+    fn has_intent_or_lease<'a>(
+        &'a mut self,
+        matches: &'a (dyn Fn(&Value) -> bool + Sync),
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let intents = schema::key(Kind::Intent, &self.mount);
+            let first = self.txn.raw_txn().state().keys(&intents, &schema::prefix_end(&intents), 1).await?;
+            Ok(!first.is_empty() || store::any_secret(self.txn, &self.mount, matches).await?)
         })
     }
 

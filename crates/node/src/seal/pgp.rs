@@ -11,7 +11,7 @@ use ::pgp::armor::Dearmor;
 use ::pgp::composed::{Deserializable, MessageBuilder, SignedPublicKey};
 use ::pgp::crypto::sym::SymmetricKeyAlgorithm;
 use ::pgp::packet::{KeyFlags, PublicKey, PublicSubkey, Signature, SignatureType};
-use ::pgp::types::{KeyDetails, KeyVersion, Tag, Timestamp};
+use ::pgp::types::{KeyDetails, KeyVersion, PublicParams, Tag, Timestamp};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -40,7 +40,7 @@ pub enum PgpError {
     Unusable {
         /// Key id of the primary key.
         id: String,
-        why: &'static str,
+        why: String,
     },
     #[error("{problem} (PGP key {number} of {count})")]
     OneOf {
@@ -92,10 +92,14 @@ impl Recipient {
             let most = limits::PGP_SIGNATURES;
             PgpError::Malformed(format!("more than {most} signatures: {SMALLER}"))
         })?;
-        let fits = |key: &EncryptionKey| key.encrypt(b"a trial", entropy).is_ok();
-        let found = encryption_keys(&key, now).map_err(unusable)?.into_iter().find(fits);
-        let found = found.ok_or_else(|| unusable("none of its keys is for encryption, or they have expired"))?;
-        Ok(Recipient { fingerprint: key.fingerprint().to_string(), key: found })
+        let mut why = "none of its keys is for encryption, or they have expired".to_string();
+        for found in encryption_keys(&key, now).map_err(unusable)? {
+            if found.encrypt(b"a trial", entropy).is_ok() {
+                return Ok(Recipient { fingerprint: key.fingerprint().to_string(), key: found });
+            }
+            why = format!("the server cannot encrypt with {}: {SUPPORTED}", found.algorithm_name());
+        }
+        Err(unusable(why))
     }
 
     pub fn fingerprint(&self) -> &str {
@@ -168,20 +172,20 @@ impl Recipients {
 /// # Errors
 /// If the file has another format, or contains a private key.
 pub fn read_key_file(file: &[u8]) -> Result<Vec<u8>> {
-    let text = holdfast_base::text::decode_lossy(file);
-    let armoured = text.as_bytes().windows(ARMOUR.len()).any(|part| part == ARMOUR);
-    let key = match file.first() {
-        // A byte order mark begins like a packet.
-        Some(first) if is_binary(*first) && holdfast_base::text::decode(file).is_err() => file.to_vec(),
-        _ if armoured => {
+    let key = match holdfast_base::text::decode(file) {
+        Err(_) if file.first().copied().is_some_and(is_binary) => file.to_vec(),
+        Err(error) => return Err(PgpError::Malformed(error.to_string())),
+        Ok(text) if text.matches(ARMOUR).count() > 1 => return Err(PgpError::Malformed(SEVERAL.into())),
+        Ok(text) if text.contains(ARMOUR) => {
             let mut key = Vec::new();
             let read = Dearmor::new(text.as_bytes()).read_to_end(&mut key);
             read.map_err(|error| PgpError::Malformed(error.to_string()))?;
             key
         }
-        _ => decode(&text)?,
+        Ok(text) => decode(&text)?,
     };
-    check_first_packet(&key).map(|()| key)
+    // A server of an earlier release would take the first of several keys.
+    check_packets(&key).map(|()| key)
 }
 
 fn decode(key: &str) -> Result<Vec<u8>> {
@@ -199,12 +203,12 @@ fn decode(key: &str) -> Result<Vec<u8>> {
 }
 
 fn parse(key: &[u8]) -> Result<SignedPublicKey> {
-    check_first_packet(key)?;
+    check_packets(key)?;
     SignedPublicKey::from_bytes(key).map_err(|error| PgpError::Malformed(error.to_string()))
 }
 
-/// Checks the first packet of a key.
-fn check_first_packet(key: &[u8]) -> Result<()> {
+/// Checks that the packets are those of one public key.
+fn check_packets(key: &[u8]) -> Result<()> {
     let malformed = |why: &str| Err(PgpError::Malformed(why.into()));
     match key.first() {
         None => malformed("it is empty"),
@@ -215,6 +219,10 @@ fn check_first_packet(key: &[u8]) -> Result<()> {
             malformed("it is a private key, which you must not share: give the public key")
         }
         Some(first) if packet_type(*first) != u8::from(Tag::PublicKey) => malformed("it is not a public key"),
+        // `gpg --export ops@example.com` also exports the key of `hr-ops@example.com`.
+        Some(_) if SignedPublicKey::from_bytes_many(key).is_ok_and(|mut keys| keys.nth(1).is_some()) => {
+            malformed(SEVERAL)
+        }
         Some(_) => Ok(()),
     }
 }
@@ -229,14 +237,14 @@ fn packet_type(first: u8) -> u8 {
 }
 
 /// Returns the parts of a key that can encrypt now, the newest subkey first.
-fn encryption_keys(key: &SignedPublicKey, now: UnixTime) -> std::result::Result<Vec<EncryptionKey>, &'static str> {
+fn encryption_keys(key: &SignedPublicKey, now: UnixTime) -> std::result::Result<Vec<EncryptionKey>, String> {
     let (primary, details) = (&key.primary_key, &key.details);
     if primary.version() < KeyVersion::V4 {
-        return Err("its format is too old: its fingerprint cannot be trusted");
+        return Err("its format is too old: its fingerprint cannot be trusted".into());
     }
     let own = |signature: &&Signature| is_self_signature(key, signature);
     if details.revocation_signatures.iter().filter(own).any(|signature| signature.verify_key(primary).is_ok()) {
-        return Err("it was revoked");
+        return Err("it was revoked".into());
     }
     let direct = details.direct_signatures.iter().filter(own).filter(|signature| signature.verify_key(primary).is_ok());
     let certified = details.users.iter().flat_map(|user| {
@@ -248,10 +256,11 @@ fn encryption_keys(key: &SignedPublicKey, now: UnixTime) -> std::result::Result<
     });
     let about: Vec<&Signature> = newest_signature(direct).into_iter().chain(newest_signature(certified)).collect();
     if about.is_empty() {
-        return Err("it has not signed itself");
+        let name = algorithm_name(primary);
+        return Err(format!("it has not signed itself, or the server cannot verify signatures of {name}: {SUPPORTED}"));
     }
     if about.iter().any(|signature| is_expired(primary, signature, now)) {
-        return Err("it has expired");
+        return Err("it has expired".into());
     }
     let mut subkeys: Vec<&PublicSubkey> = Vec::new();
     for subkey in &key.public_subkeys {
@@ -306,7 +315,24 @@ fn is_for_encryption(signature: &Signature) -> bool {
     flags.encrypt_comms() || flags.encrypt_storage() || flags == KeyFlags::default()
 }
 
+/// Returns the name of a key's curve, or else of its algorithm.
+fn algorithm_name(key: &impl KeyDetails) -> String {
+    match key.public_params() {
+        PublicParams::ECDSA(params) => params.curve().name().to_string(),
+        PublicParams::ECDH(params) => params.curve().name().to_string(),
+        PublicParams::EdDSALegacy(params) => params.curve().name().to_string(),
+        _ => format!("{:?}", key.algorithm()),
+    }
+}
+
 impl EncryptionKey {
+    fn algorithm_name(&self) -> String {
+        match self {
+            EncryptionKey::Primary(key) => algorithm_name(key),
+            EncryptionKey::Sub(key) => algorithm_name(key),
+        }
+    }
+
     fn encrypt(&self, text: &[u8], entropy: &Entropy) -> ::pgp::errors::Result<Vec<u8>> {
         let random = || EntropyRng(entropy);
         let text = Bytes::from_owner(Zeroizing::new(text.to_vec()));
@@ -343,7 +369,11 @@ impl RngCore for EntropyRng<'_> {
 
 impl CryptoRng for EntropyRng<'_> {}
 
-const ARMOUR: &[u8] = b"-----BEGIN PGP ";
+const ARMOUR: &str = "-----BEGIN PGP ";
+
+const SEVERAL: &str = "it has more than one key: export one by its fingerprint";
+
+const SUPPORTED: &str = "use RSA, Curve25519 or a NIST curve";
 
 const SMALLER: &str = "`gpg --export-options export-minimal --export KEY` gives a smaller one";
 

@@ -244,6 +244,7 @@ fn ldap(params: &LoginParams<'_>) -> LoginMethod {
         .map(|owner| params.post(&format!("login/{user}"), json!({ "password": first_password(owner) })));
     let config = json!({
         "url": format!("ldap://{HOST}"),
+        "starttls": false,
         "binddn": format!("cn={admin}"),
         "bindpass": first_password(admin),
         "userdn": "ou=users",

@@ -185,7 +185,9 @@ async fn read_namespace_shares(context: &Context, given: &[String]) -> Result<BT
             Some(file) => {
                 let bytes = context.runtime.disk.read(Path::new(file)).await;
                 let bytes = bytes.map_err(|error| Failure::local(format!("Error reading {file}: {error}")))?;
-                keys.extend(holdfast_base::text::decode_lossy(&bytes).split_whitespace().map(Secret::from));
+                let text = holdfast_base::text::decode(&bytes);
+                let text = text.map_err(|error| Failure::local(format!("Error reading {file}: {error}")))?;
+                keys.extend(text.split_whitespace().map(Secret::from));
             }
             None => keys.push(Secret::from(key)),
         }

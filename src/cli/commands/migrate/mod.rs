@@ -4,6 +4,9 @@ mod compare;
 mod from_server;
 mod from_snapshot;
 mod servers;
+mod upgrade_check;
+
+pub use upgrade_check::{UpgradeCheck, check_upgrade};
 
 use crate::cli::Outcome;
 use crate::cli::context::Context;

@@ -166,6 +166,17 @@ class MongodbWithTls(Mongodb):
         mount.add_static_role()
         assert harness.accepts(mount.static_account())
 
+    def prepare_move(self, mount: Mount) -> Callable[[], None]:
+        mount.call("POST", "roles/changed", mount.role.body)
+        lease = mount.lease("changed")
+        mount.call("POST", "roles/changed", {"creation_statements": '{"db": "other", "roles": []}', "revocation_statements": '{"db": "other"}'})
+
+        def check() -> None:
+            mount.revoke(lease)
+            assert not mount.harness.accepts(lease.account)
+
+        return check
+
     def check_certificates(self, harness: Harness) -> None:
         mount = harness.mount()
         expect_refusal(mount, "tls=true", tls_ca="")

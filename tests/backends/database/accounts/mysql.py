@@ -45,6 +45,7 @@ class MysqlFamily(Database):
     plugin = "mysql-database-plugin"
     port = 3306
     possessions = tuple(POSSESSIONS)
+    broken_revocations = ({"revocation_statements": "SELECT 1"}, {"revocation_statements": "DORP USER {{name}}"})
     statements: ClassVar = {"creation_statements": "CREATE USER '{{name}}' IDENTIFIED BY '{{password}}'; GRANT ALL ON shop.* TO '{{name}}'"}
     server: str
     installer: str
@@ -106,23 +107,78 @@ class MysqlFamily(Database):
         return partial(self.sql_as, POSSESSIONS[kind][1])
 
     def check_own_statements(self, harness: Harness) -> None:
-        mount = harness.mount()
-        mount.call("POST", "roles/app", {"revocation_statements": "DROP USER '{{name}}'"})
-        lease = mount.lease()
-        session = harness.open_session(lease.account)
-        mount.revoke(lease)
-        harness.expect_ended(lease.account, session)
+        """The last statement goes beyond the administrator's rights, and so gets the code of a refused login."""
+        for revocation, leases in ("DROP USER '{{name}}'", 0), ("SELECT 1", 0), ("REVOKE ALL ON mysql.* FROM '{{name}}'", 1):
+            mount = harness.mount()
+            mount.call("POST", "roles/app", {"revocation_statements": revocation})
+            lease = mount.lease()
+            session = harness.open_session(lease.account)
+            attempt(partial(mount.revoke, lease))
+            harness.expect_ended(lease.account, session)
+            assert mount.count_leases() == leases, revocation
 
-    def check_invisible_sessions(self, harness: Harness) -> None:
-        """If the engine cannot see the sessions of a definer, that account must lose its privileges."""
+    def check_missing_privileges(self, harness: Harness) -> None:
+        """A lease stays while a session of its user may be open."""
+        for privilege in "PROCESS", self.kill_privilege:
+            mount = harness.mount()
+            self.sql(f"REVOKE {privilege} ON *.* FROM %s", mount.admin.username)
+            lease = mount.lease()
+            session = harness.open_session(lease.account)
+            attempt(partial(mount.revoke, lease))
+            assert not harness.accepts(lease.account) and session.works() and mount.count_leases() == 1, privilege
+            if privilege == "PROCESS":
+                assert attempt(partial(mount.call, "POST", "config/second", mount.connection[0].body)) is None
+                self.sql("GRANT PROCESS ON *.* TO %s", mount.admin.username)
+            else:
+                # The master user of Amazon RDS has only this procedure.
+                self.sql("CREATE PROCEDURE mysql.rds_kill(id BIGINT) KILL id")
+                self.sql("GRANT EXECUTE ON PROCEDURE mysql.rds_kill TO %s", mount.admin.username)
+            wait_for("the end of the lease", lambda mount=mount: mount.count_leases() == 0)
+            harness.expect_ended(lease.account, session)
+
+    def check_session_within_a_routine(self, harness: Harness) -> None:
+        """Such a session is listed under the routine's definer."""
+        self.sql("CREATE USER author IDENTIFIED BY 'author'")
+        self.sql("GRANT ALL ON shop.* TO author")
+        for name, definer in ("nap", "root@localhost"), ("doze", "author"):
+            mount = harness.mount()
+            lease = mount.lease()
+            self.sql(f"CREATE DEFINER = {definer} PROCEDURE shop.{name}() DO sleep(3)")
+            session = harness.open_session(lease.account)
+            assert isinstance(session, MysqlSession)
+            with ThreadPoolExecutor(1) as pool:
+                pool.submit(session.connection.cursor().execute, f"CALL {name}()")
+                wait_for("the routine", lambda: self.sql("SELECT id FROM information_schema.processlist WHERE state = 'User sleep'"))
+                attempt(partial(mount.revoke, lease))
+                wait_for("the end of the lease", lambda mount=mount: mount.count_leases() == 0)
+            harness.expect_ended(lease.account, session)
+
+    def check_user_of_a_procedure(self, harness: Harness) -> None:
         mount = harness.mount()
-        self.sql("REVOKE PROCESS ON *.* FROM %s", mount.admin.username)
+        creation = "CONCAT('CREATE USER `', name, '`@`127.0.0.%%` IDENTIFIED BY ', QUOTE(secret))"
+        self.sql(f"""CREATE PROCEDURE shop.make(name TEXT, secret TEXT)
+            BEGIN SET @text = {creation}; PREPARE creation FROM @text; EXECUTE creation; END""")
+        mount.call("POST", "roles/app", {"creation_statements": "CALL shop.make('{{name}}', '{{password}}')"})
         lease = mount.lease()
-        self.sql_as("CREATE VIEW hidden AS SELECT 1", lease.account)
         attempt(lambda: mount.revoke(lease))
-        assert not harness.accepts(lease.account) and lease.account.username not in self.sql("SELECT user FROM mysql.db")
-        self.sql("DROP VIEW shop.hidden")
-        wait_for("the removal", lambda: lease.account.username not in self.sql("SELECT user FROM mysql.user"))
+        assert mount.usernames() and mount.count_leases() == 1
+        self.sql("GRANT SELECT ON mysql.user TO %s", mount.admin.username)
+        wait_for("the end of the lease", lambda: mount.count_leases() == 0)
+        assert not mount.usernames()
+
+    def check_names_at_two_hosts(self, harness: Harness) -> None:
+        mount = harness.mount()
+        name = mount.admin.username
+        self.sql("RENAME USER %s TO %s@'127.0.0.%%'", name, name)
+        self.sql("CREATE USER %s IDENTIFIED BY 'twin'", name)
+        self.sql("GRANT SELECT ON mysql.user TO %s@'127.0.0.%%'", name)
+        twin = "SELECT authentication_string FROM mysql.user WHERE user = %s AND host = '%%'"
+        before = self.sql(twin, name)
+        mount.rotate_root()
+        mount.relay.reset()
+        assert self.sql(twin, name) == before and not harness.accepts(mount.admin) and harness.accepts(mount.lease().account)
+        self.sql("CREATE USER both_hosts, both_hosts@localhost")
+        assert attempt(lambda: mount.call("POST", "static-roles/both", self.static_role("both", "both_hosts", 3600).body)) is None
 
     def check_no_backslash_escapes(self, harness: Harness) -> None:
         self.url_parameters = "?sql_mode=%27NO_BACKSLASH_ESCAPES%27"
@@ -139,17 +195,6 @@ class Mysql(MysqlFamily):
 
     def usernames(self) -> set[str]:
         return set(self.sql("SELECT user FROM mysql.user WHERE account_locked = 'N'"))
-
-    def check_session_within_a_routine(self, harness: Harness) -> None:
-        """Such a session is listed under the routine's definer. MariaDB has no other list, which is a known fault."""
-        mount = harness.mount()
-        lease = mount.lease()
-        self.sql("CREATE PROCEDURE shop.nap() SELECT sleep(60)")
-        with ThreadPoolExecutor(1) as pool:
-            call = pool.submit(self.sql_as, "CALL nap()", lease.account)
-            wait_for("the routine", lambda: self.sql("SELECT id FROM information_schema.processlist WHERE state = 'User sleep'"))
-            mount.revoke(lease)
-            assert isinstance(call.exception(), pymysql.OperationalError)
 
 
 class Mariadb(MysqlFamily):

@@ -57,6 +57,7 @@ class Postgresql15(Database):
     programs = "/usr/lib/postgresql/15/bin"
     port = SERVER_PORT
     possessions = tuple(POSSESSIONS)
+    broken_revocations = ({"revocation_statements": "SELECT 1"}, {"revocation_statements": "DORP USER {{name}}"})
     statements: ClassVar = {
         "creation_statements": """CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}' IN ROLE staff"""
     }

@@ -18,7 +18,7 @@ fn is_default(field: &Field, shown: &Value) -> bool {
 }
 
 /// Returns whether the row is an object or a group of settings that these tests can write and read.
-fn is_stored(server: &Server, place: &MountedEndpoint) -> bool {
+pub(super) fn is_stored(server: &Server, place: &MountedEndpoint) -> bool {
     let is_settings = place.row.path.starts_with("config") && !place.row.path.contains('{');
     let is_settings =
         is_settings && place.mount != "sys/" && place.has(Operation::Update) && place.has(Operation::Read);

@@ -1,5 +1,7 @@
 //! Revocations that need a special set-up. `tests/accounts/` has the contract that holds at all databases.
 
+use holdfast_backend::logical::Operation;
+use holdfast_base::records::namespace::NamespaceId;
 use serde_json::{Value, json};
 
 use super::drivers::{Mount, POSTGRES_USER};
@@ -58,33 +60,33 @@ fn a_revocation_keeps_a_table_that_is_being_committed() {
     }
 }
 
-#[test]
-fn a_mount_stays_while_its_leases_lack_their_connection() {
+/// Earlier releases kept nothing of a deleted connection.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mount_stays_while_its_leases_lack_their_connection() {
     needs!("postgresql");
-    let (server, engine) = start_with_postgres();
-    let delete = |path: &str| engine.0.nodes[0].http("DELETE", path, &engine.0.root, &Value::Null);
-    let account = Account::create(&engine, &[POSTGRES_USER], &[]);
-    engine.write("sys/namespaces/team", &json!({})).ok();
-    delete("database/config/main").ok();
-    let moved = engine.write("sys/remount", &json!({ "from": "database", "to": "team/database" }));
-    let disabled = delete("sys/mounts/database");
-    assert_eq!(account.revoke(&engine).status, 400);
-    for refused in [moved, disabled, delete("sys/mounts/database")] {
-        let names_connection = refused.text().contains("database/config/main was deleted");
-        assert!(refused.status == 400 && names_connection, "{}", refused.status_and_body());
+    let server = Postgres::start();
+    let node = super::engine(&server).await;
+    super::credentials(&node, &node.root, "app").await;
+    node.write("sys/namespaces/team", json!({})).await;
+    let keys = node.core().raft.state().keys(&[], &[0xff], usize::MAX).await.expect("the keys");
+    let connection = keys.into_iter().find(|key| key.ends_with(b"config/main")).expect("the connection");
+    node.change_records(NamespaceId::ROOT, async |txn| txn.delete(connection)).await;
+    let disable = async || node.call(Operation::Delete, "sys/mounts/database", &node.root, json!({})).await;
+    let transfer = json!({ "from": "database", "to": "team/database" });
+    for refused in [node.call(Operation::Update, "sys/remount", &node.root, transfer).await, disable().await] {
+        assert!(refused.expect_err("a refusal").to_string().contains("database/config/main was deleted"));
     }
-    engine.connect_postgres(&server, "keeper:first", "", json!({})).ok();
-    delete("sys/mounts/database").ok();
-    poll_until("the user is gone", 30, || (server.made("first") == "0").then_some(()));
+    node.write("sys/leases/revoke-force/database", json!({})).await;
+    disable().await.expect("the lease is gone");
 }
 
 #[test]
-fn a_forced_revocation_frees_a_mount_without_its_connection() {
+fn a_lease_stays_if_its_connection_leads_to_a_server_without_the_user() {
     needs!("postgresql");
-    let (_server, engine) = start_with_postgres();
-    let delete = |path: &str| engine.0.nodes[0].http("DELETE", path, &engine.0.root, &Value::Null);
-    Account::create(&engine, &[POSTGRES_USER], &[]);
-    delete("database/config/main").ok();
-    engine.write("sys/leases/revoke-force/database", &json!({})).ok();
-    assert_eq!(delete("sys/mounts/database").status, 204);
+    let ((first, engine), (second, _)) = (start_with_postgres(), start_with_postgres());
+    let account = Account::create(&engine, &[POSTGRES_USER], &[]);
+    engine.connect_postgres(&second, "keeper:first", "", json!({})).ok();
+    assert!(account.revoke(&engine).text().contains("does not exist at"));
+    engine.connect_postgres(&first, "keeper:first", "", json!({})).ok();
+    poll_until("the user is gone", 30, || (first.made("first") == "0").then_some(()));
 }

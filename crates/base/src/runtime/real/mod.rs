@@ -25,8 +25,8 @@ pub use process::{
     run_in_terminal, run_shell,
 };
 pub use users::{
-    file_mode, foreign_owner, inherit_directory_owner, is_pipe, owner_locked_out, owner_to_keep, rename_target,
-    restrict_to_owner, set_owner_and_mode,
+    file_mode, foreign_owner, has_owner_and_mode, inherit_directory_owner, is_pipe, owner_locked_out, owner_to_keep,
+    rename_target, restrict_to_owner, set_owner_and_mode, umask,
 };
 
 /// Builds the production runtime.

@@ -71,6 +71,28 @@ pub fn set_owner_and_mode(
     mode.map_or(Ok(()), |mode| fs::set_permissions(file, fs::Permissions::from_mode(mode)))
 }
 
+/// Returns whether a file has this owner and mode already. `None` matches any.
+///
+/// # Errors
+/// If the file, the user or the group does not exist.
+pub fn has_owner_and_mode(file: &Path, user: Option<&str>, group: Option<&str>, mode: Option<u32>) -> io::Result<bool> {
+    let found = fs::metadata(file)?;
+    Ok(user.map(resolve_user).transpose()?.is_none_or(|user| user == found.uid())
+        && group.map(resolve_group).transpose()?.is_none_or(|group| group == found.gid())
+        && mode.is_none_or(|mode| mode == found.mode() & 0o7777))
+}
+
+/// Returns the umask that the process had at the first call. Reading it changes it for an instant, so make that call
+/// before you start programs.
+pub fn umask() -> u32 {
+    static UMASK: std::sync::LazyLock<u32> = std::sync::LazyLock::new(|| {
+        let mask = rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
+        rustix::process::umask(mask);
+        mask.bits()
+    });
+    *UMASK
+}
+
 /// Returns the owner of a file, by name or number, or `None` if the owner is the user of this process.
 pub fn foreign_owner(path: &Path) -> io::Result<Option<String>> {
     let owner = nix::unistd::Uid::from_raw(fs::metadata(path)?.uid());

@@ -136,7 +136,7 @@ fn format_toml_string(text: &str) -> String {
 /// Returns a value that fits on one line; `None` for tables, which follow later, and for nil.
 fn format_toml_value(value: &Value) -> Result<Option<String>> {
     Ok(Some(match value {
-        Value::Nil | Value::Map(_) | Value::Scratch | Value::Record(_) => return Ok(None),
+        Value::Nil | Value::Absent(_) | Value::Map(_) | Value::Scratch | Value::Record(_) => return Ok(None),
         Value::List(values) if is_table_array(values) => return Ok(None),
         Value::List(values) => {
             let inner = values.iter().map(|value| {

@@ -130,6 +130,7 @@ pub fn call_scratch(machine: &mut Interpreter<'_>, name: &str, values: &[Value])
                 Some(_) => return Err(format!("{key:?} is not a map").into()),
             };
             let inner = a.text(1)?;
+            a.value(2).check_present()?;
             if name == "MapSetX" && map.contains_key(inner) {
                 return Ok("".into());
             }

@@ -91,7 +91,10 @@ fn index_into(value: &Value, a: Args<'_>, at: usize) -> Result<Value> {
         }
     };
     match value {
-        Value::Map(map) => Ok(map.get(a.text(at)?).cloned().unwrap_or(Value::Nil)),
+        Value::Map(map) => {
+            let key = a.text(at)?;
+            Ok(map.get(key).cloned().unwrap_or_else(|| Value::Absent(key.into())))
+        }
         Value::List(values) => Ok(values[place(values.len())?].clone()),
         Value::Text(text) => Ok(i64::from(text.as_bytes()[place(text.len())?]).into()),
         Value::Bytes(bytes) => Ok(i64::from(bytes[place(bytes.len())?]).into()),

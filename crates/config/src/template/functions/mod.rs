@@ -71,6 +71,27 @@ const CONSUL_TEMPLATE: &[&[Function]] =
 /// Maximum number of elements in a list that a function creates.
 const ELEMENTS_MAX: usize = 1_000_000;
 
+/// The functions that test a value, or hand it on unchanged.
+const TAKE_ABSENT_KEYS: &[&str] = &[
+    "contains",
+    "eq",
+    "executeTemplate",
+    "in",
+    "ne",
+    "not",
+    "sprig_all",
+    "sprig_any",
+    "sprig_coalesce",
+    "sprig_default",
+    "sprig_empty",
+    "sprig_kindIs",
+    "sprig_kindOf",
+    "sprig_ternary",
+    "sprig_typeIs",
+    "sprig_typeIsLike",
+    "sprig_typeOf",
+];
+
 /// Functions of Consul Template that ask Consul or Nomad. Not supported.
 const OF_CONSUL: &[&str] = &[
     "byMeta",
@@ -186,6 +207,9 @@ impl Function {
 
     /// Returns the arguments with all changes of maps. Large arguments cost steps, because the function reads them.
     fn prepare_arguments(&self, machine: &mut Interpreter<'_>, values: &[Value]) -> Result<Vec<Value>> {
+        if !TAKE_ABSENT_KEYS.contains(&self.name) {
+            values.iter().try_for_each(Value::check_present)?;
+        }
         // These functions read one element only, and loops over large values call them often.
         if matches!(self.name, "index" | "len" | "sprig_get" | "sprig_hasKey") {
             return Ok(values.iter().map(|value| machine.maps.latest(value.clone())).collect());

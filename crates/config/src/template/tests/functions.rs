@@ -19,7 +19,7 @@ fn vault_texts(part: &str) -> Vec<String> {
 
 #[test]
 fn the_functions_of_sprig_are_those_of_vault() {
-    let is_known = |name: &String| Template::parse(&format!("{{{{ {name} }}}}"), Syntax::consul_template("t")).is_ok();
+    let is_known = |name: &String| Template::parse(format!("{{{{ {name} }}}}"), Syntax::consul_template("t")).is_ok();
     let (known, missing): (Vec<String>, Vec<String>) = vault_texts("functions").into_iter().partition(is_known);
     assert_eq!((known.len(), missing), (194, Vec::new()));
     assert_eq!(vault_texts("unknown").into_iter().find(is_known), None);
@@ -151,7 +151,7 @@ fn short_templates_have_only_the_functions_of_go() {
 #[test]
 fn slow_and_random_functions_need_a_host() {
     for call in [r#"sprig_bcrypt "a""#, "sprig_randInt 0 9", r#"sprig_genCA "a" 1"#, r#"sockaddr "GetPrivateIP""#] {
-        let template = Template::parse(&format!("{{{{ {call} }}}}"), Syntax::consul_template("t")).unwrap();
+        let template = Template::parse(format!("{{{{ {call} }}}}"), Syntax::consul_template("t")).unwrap();
         let world = RenderContext { known: &|_| None, variable: &|_| None, now: UnixTime(0), strict: false };
         let Err(RenderError::Failed(error)) = template.render(&world).1 else { panic!("{call}") };
         assert!(error.reason.ends_with("not available here"), "{error}");

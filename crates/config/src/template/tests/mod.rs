@@ -55,7 +55,37 @@ fn errors_name_their_line() {
 fn a_missing_key_is_an_error_in_strict_mode() {
     let text = "\n{{ with secret \"secret/data/app\" }}{{ .Data.data.passwort }}{{ end }}";
     assert_eq!(render_with(text, true).unwrap_err(), "t:2: there is no key \"passwort\"");
-    assert_eq!(render(text).unwrap(), "\n<no value>");
+    assert!(render_with(&text.replace("{{ .Data", "{{ not .Data"), true).is_err());
+}
+
+#[test]
+fn an_absent_key_can_be_tested_but_not_printed() {
+    let with_secret =
+        |text: &str| render(&format!("{{{{ with (secret \"secret/data/app\").Data.data }}}}{text}{{{{ end }}}}"));
+    for text in [
+        "{{ .gone }}",
+        "{{ .gone.inner }}",
+        "{{ index . \"gone\" }}",
+        "{{ $v := .gone }}{{ $v }}",
+        "{{ printf \"%s\" .gone }}",
+        "{{ .gone | urlquery }}",
+        "{{ .gone | toJSON }}",
+        "{{ sprig_list .gone | sprig_join \",\" }}",
+        "{{ or .other .gone }}",
+        "{{ sprig_coalesce .other .gone }}",
+        "{{ scratch.Set \"a\" .gone }}{{ scratch.Get \"a\" }}",
+    ] {
+        assert!(with_secret(text).is_err_and(|error| error.ends_with("there is no key \"gone\"")), "{text}");
+    }
+    for text in [
+        "{{ if .gone.inner }}{{ .gone }}{{ else }}ok{{ end }}",
+        "{{ if eq (index . \"gone\") nil }}ok{{ end }}",
+        "{{ or .gone \"ok\" }}",
+        "{{ .gone | sprig_default \"ok\" }}",
+        "{{ range .gone }}{{ else }}ok{{ end }}",
+    ] {
+        assert_eq!(with_secret(text).as_deref(), Ok("ok"), "{text}");
+    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::records::schema::Kind;
 use holdfast_node::identity::resolve::unique_entity_name;
 use holdfast_node::identity::twins::{self, CaseRule};
-use holdfast_node::identity::{Alias, Entity, alias, check_metadata, store};
+use holdfast_node::identity::{Alias, Entity, alias, barred, check_metadata, store};
 
 pub(super) async fn write_alias(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let id = if context.param().is_empty() { optional_text(context, "id")? } else { Some(context.param().to_string()) };
@@ -86,10 +86,22 @@ pub(super) async fn write_alias(core: &Core, context: &mut EndpointContext<'_>) 
     if let Some((owner, old)) = before.as_ref().zip(old_alias)
         && (owner.id != target.id || !super::is_same_alias(old, &alias))
     {
-        let mut reads = core.state.begin_in(context.unsealed, context.namespace());
-        let found = Box::pin(core.entity_restrictions(context.unsealed, &mut reads, owner)).await;
-        warnings = super::lost_alias_warnings(&format!("entity {}", owner.id), found);
+        let (unsealed, reads) = (context.unsealed, &mut core.state.begin_in(context.unsealed, context.namespace()));
+        let (name, found) =
+            (format!("entity {}", owner.id), Box::pin(core.entity_restrictions(unsealed, reads, owner)).await?);
+        if owner.id != target.id {
+            super::check_restrictions_kept(
+                &name,
+                &found,
+                &Box::pin(core.entity_restrictions(unsealed, reads, &target)).await?,
+            )?;
+        }
+        if !super::is_same_alias(old, &alias) {
+            barred::keep_disabled(context.txn, owner, old);
+            warnings = super::lost_alias_warnings(&name, found);
+        }
     }
+    barred::lift(context.txn, &accessor, &alias.name);
     let mut changed = target.clone();
     changed.aliases.retain(|own| own.id != alias.id);
     if changed.alias_at(&accessor).is_some() {
@@ -117,7 +129,9 @@ pub(super) async fn delete_alias(_: &Core, context: &mut EndpointContext<'_>) ->
     if let Some(entity) = store::entity_by_alias_id(context.txn, context.param()).await? {
         super::check_owner_not_denied(context, "entity", &entity.id, &entity.name)?;
         let mut without = entity.clone();
-        without.aliases.retain(|alias| alias.id != context.param());
+        for lost in without.aliases.extract_if(.., |alias| alias.id == context.params[0]) {
+            barred::keep_disabled(context.txn, &entity, &lost);
+        }
         without.updated = context.now;
         store::change_entity(context.txn, Some(&entity), Some(&without));
     }

@@ -5,20 +5,20 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use crate::Core;
-use crate::api::WARNINGS_MAX;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::records::RecordCursor;
 use crate::api::identity::{
     LookupBy, alias_to_json, check_name_not_denied, check_not_denied, optional_text, policies_to_store,
 };
-use crate::api::references::policies::{merge_warnings, rename_warnings};
+use crate::api::references::policies::{check_rename, merge_warnings};
 use holdfast_backend::fields::check_write_path;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::policy::name::normalize_list;
 use holdfast_base::limits;
 use holdfast_base::records::schema::Kind;
 use holdfast_node::identity::resolve::unique_entity_name;
-use holdfast_node::identity::{Entity, check_metadata, store};
+use holdfast_node::identity::{Alias, Entity, barred, check_metadata, store, twins};
 
 /// Returns the entity that the request names.
 async fn requested_entity(context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Option<Entity>> {
@@ -72,15 +72,47 @@ pub(super) async fn write_entity(core: &Core, context: &mut EndpointContext<'_>,
     }
     entity.disabled = context.request.flag("disabled")?.unwrap_or(entity.disabled);
     entity.updated = context.now;
+    if let Some(old) = old.as_ref().filter(|old| old.disabled != entity.disabled || old.policies != entity.policies) {
+        Box::pin(check_twins(core, context, old, &entity)).await?;
+    }
     store::change_entity(context.txn, old.as_ref(), Some(&entity));
     Ok(match old {
         Some(old) if old.name != entity.name => Response {
-            warnings: rename_warnings(core, context, "entity", &old.id, &old.name).await,
+            warnings: check_rename(core, context, "entity", &old.id, [&old.name, &entity.name]).await?,
             ..Response::empty()
         },
         Some(_) => Response::empty(),
         None => Response::data(json!({ "id": entity.id, "name": entity.name, "aliases": null })),
     })
+}
+
+/// Refuses a new restriction that a twin would escape, until an operator has said that twins are different people.
+async fn check_twins(core: &Core, context: &mut EndpointContext<'_>, old: &Entity, new: &Entity) -> Result<()> {
+    let unsealed = context.unsealed;
+    for Alias { mount_accessor, name, .. } in &new.aliases {
+        let mut others = twins::entities(context.txn, mount_accessor, name).await?.unwrap_or_default();
+        others.retain(|other| other.id != new.id);
+        if others.is_empty() || twins::are_different_people(context.txn, mount_accessor).await? {
+            continue;
+        }
+        let (before, mut added) = (
+            core.entity_restrictions(unsealed, context.txn, old).await?,
+            core.entity_restrictions(unsealed, context.txn, new).await?,
+        );
+        added.retain(|restriction| !before.contains(restriction));
+        for other in others {
+            let kept = core.entity_restrictions(unsealed, context.txn, &other).await?;
+            if added.iter().any(|restriction| !kept.contains(restriction)) {
+                return Err(Error::invalid(format!(
+                    "an alias of the entity {} differs only in case, and would escape this restriction: merge the entities, or \
+                     confirm two people by writing mount_accessor={mount_accessor} ignore_case=false to \
+                     identity/entity-alias/matching",
+                    other.id
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn read_entity(core: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
@@ -127,10 +159,15 @@ async fn ancestors_of_groups(context: &mut EndpointContext<'_>, groups: &[String
     Ok(seen.into_iter().collect())
 }
 
+fn remove_entity(context: &mut EndpointContext<'_>, entity: &Entity) {
+    entity.aliases.iter().for_each(|alias| barred::keep_disabled(context.txn, entity, alias));
+    store::change_entity(context.txn, Some(entity), None);
+}
+
 pub(super) async fn delete_entity(_: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
     check_write_path(context.param())?;
     if let Some(entity) = requested_entity(context, by).await? {
-        store::change_entity(context.txn, Some(&entity), None);
+        remove_entity(context, &entity);
     }
     Ok(Response::empty())
 }
@@ -143,17 +180,18 @@ pub(super) async fn delete_entities(_: &Core, context: &mut EndpointContext<'_>)
     for id in ids {
         if let Some(entity) = store::entity(context.txn, &id).await? {
             check_not_denied(context, "entity", &entity.id, &entity.name)?;
-            store::change_entity(context.txn, Some(&entity), None);
+            remove_entity(context, &entity);
         }
     }
     Ok(Response::empty())
 }
 
 /// Merges entities into another one, which gets their aliases, tokens, second factors and groups, and so the policies
-/// of these groups. The entities' own policies are not kept.
+/// of these groups. The entities' own policies are not kept, so the target must have those that restrict.
 pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let to = context.request.required_text("to_entity_id")?;
-    let from = context.request.list("from_entity_ids")?.unwrap_or_default();
+    let (mut from, mut seen) = (context.request.list("from_entity_ids")?.unwrap_or_default(), BTreeSet::new());
+    from.retain(|id| seen.insert(id.clone()));
     let kept = context.request.list("conflicting_alias_ids_to_keep")?.unwrap_or_default();
     let old =
         store::entity(context.txn, &to).await?.ok_or_else(|| Error::invalid("entity id to merge to is invalid"))?;
@@ -183,12 +221,14 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
                 None => merged.aliases.push(alias.clone()),
                 Some(own) if kept.contains(&alias.id) => merged.aliases[own] = alias.clone(),
                 Some(own) if kept.contains(&merged.aliases[own].id) => {}
-                Some(_) => {
-                    return Err(Error::invalid(
+                Some(own) => {
+                    let own = &merged.aliases[own];
+                    return Err(Error::invalid(format!(
                         "toEntity and at least one fromEntity have aliases with the same mount accessor, repeat the \
-                         merge request specifying exactly one fromEntity, clashes: say which alias to keep in \
-                         conflicting_alias_ids_to_keep",
-                    ));
+                         merge request specifying exactly one fromEntity, clashes: at {}, the aliases {} ({:?}) and {} \
+                         ({:?}); give the id of the one to keep in conflicting_alias_ids_to_keep",
+                        own.mount_accessor, own.id, own.name, alias.id, alias.name
+                    )));
                 }
             }
         }
@@ -214,10 +254,11 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
     merged.groups.dedup();
     merged.updated = context.now;
     store::change_entity(context.txn, Some(&old), Some(&merged));
-    let lost_policies = Vec::from_iter(&lost_policies - &BTreeSet::from_iter(merged.policies));
+    let kept_policies = core.access.entities.policies_in_txn(context.txn, &merged).await?;
+    let lost_policies =
+        normalize_list(&lost_policies).into_iter().filter(|name| !kept_policies.contains(name)).collect();
     let lost = core.restricting_policies(context.unsealed, context.namespace(), lost_policies).await?;
-    let warning = |restriction| format!("A merged entity {restriction}, but a merge keeps only the target's policies.");
-    warnings.extend(lost.into_iter().take(WARNINGS_MAX).map(warning));
+    super::check_restrictions_kept("merged entity", &lost, &[])?;
     Ok(Response { warnings, ..Response::empty() })
 }
 
@@ -237,7 +278,7 @@ async fn check_dropped_aliases(
         )));
     }
     let mut reads = core.state.begin_in(context.unsealed, context.namespace());
-    let found = Box::pin(core.entity_restrictions(context.unsealed, &mut reads, owner)).await;
+    let found = Box::pin(core.entity_restrictions(context.unsealed, &mut reads, owner)).await?;
     Ok(super::lost_alias_warnings(&format!("entity {}", owner.id), found))
 }
 

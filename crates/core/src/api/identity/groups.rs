@@ -12,7 +12,7 @@ use crate::api::identity::{
     LookupBy, alias_response, alias_to_json, check_name_not_denied, check_not_denied, optional_text, policies_to_store,
     require_mount,
 };
-use crate::api::references::policies::rename_warnings;
+use crate::api::references::policies::check_rename;
 use crate::jobs::usage::count_keys_with_prefix;
 use holdfast_backend::fields::check_write_path;
 use holdfast_backend::logical::list_page::ListPage;
@@ -80,7 +80,7 @@ pub(super) async fn write_group(core: &Core, context: &mut EndpointContext<'_>, 
     store::change_group(context.txn, old.as_ref(), Some(&group));
     Ok(match old {
         Some(old) if old.name != group.name => Response {
-            warnings: rename_warnings(core, context, "group", &old.id, &old.name).await,
+            warnings: check_rename(core, context, "group", &old.id, [&old.name, &group.name]).await?,
             ..Response::empty()
         },
         Some(_) => Response::empty(),
@@ -333,8 +333,14 @@ pub(super) async fn write_group_alias(core: &Core, context: &mut EndpointContext
     for owner in [known.as_ref().filter(|old| old.id != group.id), Some(&group)].into_iter().flatten() {
         if owner.alias.as_ref().is_some_and(|old| owner.id != group.id || !super::is_same_alias(old, &alias)) {
             let mut reads = core.state.begin_in(context.unsealed, context.namespace());
-            let found = Box::pin(core.group_restrictions(context.unsealed, &mut reads, &owner.id)).await;
-            warnings.extend(super::lost_alias_warnings(&format!("group {}", owner.id), found));
+            let name = format!("group {}", owner.id);
+            let found = Box::pin(core.group_restrictions(context.unsealed, &mut reads, &owner.id)).await?;
+            if owner.id == group.id {
+                warnings.extend(super::lost_alias_warnings(&name, found));
+            } else {
+                let kept = Box::pin(core.group_restrictions(context.unsealed, &mut reads, &group.id)).await?;
+                super::check_restrictions_kept(&name, &found, &kept)?;
+            }
         }
     }
     let answer = json!({ "id": alias.id, "canonical_id": group.id });

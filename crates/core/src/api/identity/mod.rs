@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 use crate::Core;
 use crate::api::WARNINGS_MAX;
 use crate::api::endpoint::{Endpoint, EndpointContext};
-use crate::api::references::warnings_or_failure;
 use crate::request::restrictions::Restriction;
 use holdfast_backend::logical::endpoint::EndpointInfo;
 use holdfast_backend::logical::{Error, Response, Result};
@@ -85,11 +84,20 @@ fn is_same_alias(old: &Alias, new: &Alias) -> bool {
     old.mount_accessor == new.mount_accessor && name(old) == name(new)
 }
 
-/// Returns the warnings for an alias that gets another name, mount or owner.
-fn lost_alias_warnings(owner: &str, restrictions: Result<Vec<Restriction>>) -> Vec<String> {
+/// Returns the warnings for an alias that gets another name or mount. A user who was renamed keeps its restrictions that way.
+fn lost_alias_warnings(owner: &str, restrictions: Vec<Restriction>) -> Vec<String> {
     let warning =
         |restriction| format!("The {owner} {restriction}. Logins with its former alias no longer belong to it.");
-    warnings_or_failure(restrictions.map(|found| found.into_iter().take(WARNINGS_MAX).map(warning).collect()))
+    restrictions.into_iter().take(WARNINGS_MAX).map(warning).collect()
+}
+
+/// Refuses to give the logins of `owner` to an entity or a group that lacks one of its restrictions.
+fn check_restrictions_kept(owner: &str, before: &[Restriction], after: &[Restriction]) -> Result<()> {
+    before.iter().find(|restriction| !after.contains(restriction)).map_or(Ok(()), |lost| {
+        Err(Error::invalid(format!(
+            "the {owner} {lost}, but its logins would escape that: restrict their new owner too, or lift it first"
+        )))
+    })
 }
 
 /// Returns a text of the body; `None` if it is empty or missing.

@@ -6,7 +6,7 @@ use holdfast_backend::fields::KEYS;
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
 
-const ID: Field = Field::new("id", FieldKind::Text, "Id of the entity, group or alias.");
+const ID: Field = Field::new("id", FieldKind::Text, "Id of the entity, group or alias.").trimmed();
 const NAME: Field = Field::new("name", FieldKind::Text, "Name of the entity, group or alias.").main().ignores_case();
 const METADATA: Field = Field::new("metadata", FieldKind::Map, "Metadata of the entity or group.").main();
 const POLICIES: Field = Field::new(
@@ -213,6 +213,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "entity/batch-delete",
         about: "Deletion of several entities.",
         fields: &[Field::new("entity_ids", FieldKind::List, "Ids of the entities.")
+            .trimmed()
             .user_data()
             .required_with("missing entity ids to delete")],
         verbs: &[update("Deletes the entities.", serve!(entities::delete_entities))

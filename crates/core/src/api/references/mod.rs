@@ -9,9 +9,9 @@ use crate::api::WARNINGS_MAX;
 use crate::api::endpoint::EndpointContext;
 use crate::api::sys::quotas;
 use crate::jobs::revocable_leases::check_leases_revocable;
-use holdfast_backend::logical::Result;
+use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_node::identity::twins;
+use holdfast_node::identity::{barred, twins};
 use holdfast_node::mounts::table::{Mount, MountClass};
 use holdfast_node::namespace::Namespace;
 
@@ -100,19 +100,25 @@ impl ReferenceUpdate<'_, '_> {
         use Reference::{CaseRule, EntityAlias, GroupAlias, Lease, MfaEnforcement, PolicyRule, Quota};
         let (source, mount) = (self.source, self.mount);
         match (reference, self.change) {
-            (PolicyRule, _) => return Ok(warnings_or_failure(self.find_stranded_rules().await)),
+            (PolicyRule, _) => return self.find_stranded_rules().await,
             (Quota, Move(path)) => self.move_quotas(source, path).await?,
             (Quota, Transfer(target, path)) => self.move_quotas(target, path).await?,
             (Quota, Upgrade) => return quotas::upgrade_warnings(self.context, source, mount).await,
             // The quota limits the next mount at this path.
             (Quota, Disable) => {}
             (Lease, Transfer(..) | Disable) => {
-                check_leases_revocable(self.core, self.context.unsealed, self.context.txn, mount).await?;
+                check_leases_revocable(self.core, self.context.txn, mount).await?;
             }
             // The mount keeps its settings and its accessor.
             (Lease | EntityAlias | GroupAlias | CaseRule | MfaEnforcement, Move(_) | Upgrade) => {}
             (EntityAlias | GroupAlias | CaseRule | MfaEnforcement, _) if mount.class != MountClass::Auth => {}
-            (EntityAlias, Transfer(..)) => return self.check_entities().await,
+            (EntityAlias, Transfer(target, _)) => {
+                let term = self.core.node.active_term().ok_or(Error::Standby)?;
+                self.core.limits.load_lockouts(self.context.unsealed, term).await?;
+                self.core.limits.copy_lockouts(&mount.accessor, source, target);
+                barred::copy_to(self.context.txn, &mount.accessor, source.id(), target.id()).await?;
+                return self.check_entities().await;
+            }
             (EntityAlias, Disable) => return Ok(warnings_or_failure(self.check_entities().await)),
             (GroupAlias, Transfer(..)) => return self.check_groups().await,
             (GroupAlias, Disable) => return Ok(warnings_or_failure(self.check_groups().await)),

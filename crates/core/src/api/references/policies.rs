@@ -1,4 +1,5 @@
-//! Finds the rules of policies that stop matching after a change. The server never edits a policy's text.
+//! Finds the rules of policies that stop matching after a change. The server never edits a policy's text, so it refuses the
+//! change until each such restriction has a counterpart in its policy. The other rules get a warning.
 
 use std::collections::BTreeSet;
 
@@ -7,9 +8,9 @@ use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::records::RecordCursor;
 use crate::request::restrictions::is_restricting;
-use holdfast_backend::logical::Result;
+use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::pattern::Pattern;
-use holdfast_backend::policy::{PathRule, Policy};
+use holdfast_backend::policy::{Capability, PathRule, Policy};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_node::mounts::table::MountClass;
@@ -24,10 +25,8 @@ impl ReferenceUpdate<'_, '_> {
             MountChange::Transfer(target, path) => (target, path.to_string()),
             MountChange::Upgrade => (source, format!("{}data/", mount.path)),
             MountChange::Disable if mount.class == MountClass::Auth => {
-                return find_rules(core, unsealed, source.id(), &|rule| {
-                    is_restricting(rule) && rule.path.contains(&mount.accessor)
-                })
-                .await;
+                let has_accessor = |rule: &PathRule| is_restricting(rule) && rule.path.contains(&mount.accessor);
+                return Ok(warnings_or_failure(find_rules(core, unsealed, source.id(), &has_accessor).await));
             }
             MountChange::Disable => return Ok(Vec::new()),
         };
@@ -40,6 +39,8 @@ impl ReferenceUpdate<'_, '_> {
             let [from, settings @ ..] = ["", "sys/mounts/", "sys/"].map(|api| format!("{prefix}{api}{}", mount.path));
             // The tokens of a namespace cannot reach a mount that has left it.
             let Some(to) = target.path_from(namespace).map(|prefix| format!("{prefix}{path}")) else { continue };
+            let new_settings =
+                ["sys/mounts/", "sys/"].map(|api| format!("{}{api}{path}", &to[..to.len() - path.len()]));
             let settings = match (self.change, mount.class) {
                 (MountChange::Upgrade, _) => &[],
                 (_, MountClass::Auth) => &settings[..],
@@ -49,20 +50,31 @@ impl ReferenceUpdate<'_, '_> {
                 let folder = format!("{}/", rule.path.trim_end_matches('*'));
                 is_left_behind(rule, &from, &to) || settings.iter().any(|path| folder.starts_with(path))
             };
+            let new_paths = |rule: &PathRule, all: &[PathRule]| match self.change {
+                _ if !is_stranded(rule) => Vec::new(),
+                MountChange::Upgrade => paths_after_upgrade(rule, all, &from),
+                _ => {
+                    let folder = format!("{}/", rule.path.trim_end_matches('*'));
+                    let moved = settings.iter().zip(&new_settings).find(|(old, _)| folder.starts_with(*old));
+                    let (old, new) = moved.unwrap_or((&from, &to));
+                    vec![path_after_move(&rule.path, old, new)]
+                }
+            };
+            check_counterparts(core, unsealed, namespace, &new_paths).await?;
             warnings.extend(find_rules(core, unsealed, namespace, &is_stranded).await?);
         }
         Ok(warnings)
     }
 }
 
-/// Returns the warnings for the new name of an `entity` or a `group`.
-pub(crate) async fn rename_warnings(
+/// Checks the new name of an `entity` or a `group`, and returns the warnings for it.
+pub(crate) async fn check_rename(
     core: &Core,
     context: &EndpointContext<'_>,
     kind: &str,
     id: &str,
-    old_name: &str,
-) -> Vec<String> {
+    [old_name, new_name]: [&str; 2],
+) -> Result<Vec<String>> {
     let (folder, name) = (format!("identity/{kind}/name/"), old_name.to_lowercase());
     let templates = match kind {
         "entity" => vec!["identity.entity.name".to_string()],
@@ -76,7 +88,20 @@ pub(crate) async fn rename_warnings(
         rule.path.to_lowercase().strip_prefix(&folder).is_some_and(covers_name)
             || is_restricting(rule) && templates.iter().any(|template| rule.path.contains(template))
     };
-    warnings_or_failure(Box::pin(find_rules(core, context.unsealed, context.namespace(), &has_name)).await)
+    let [old_template, new_template] = [old_name, new_name].map(|name| format!("identity.{kind}s.names.{name}."));
+    let new_paths = |rule: &PathRule, all: &[PathRule]| {
+        if rule.path.contains(&old_template) {
+            return vec![rule.path.replace(&old_template, &new_template)];
+        }
+        let by_id = format!("identity/{kind}/id/{id}");
+        let names_it = rule.path.to_lowercase().strip_prefix(&folder).is_some_and(covers_name);
+        let is_lifted = names_it && !has_counterpart(rule, all, &by_id) && name != new_name.to_lowercase();
+        let spellings = [new_name.to_string(), new_name.to_lowercase()].map(|name| format!("{folder}{name}"));
+        let is_adapted = spellings.iter().any(|path| has_counterpart(rule, all, path));
+        Vec::from_iter(spellings.into_iter().take(usize::from(is_lifted && !is_adapted)))
+    };
+    Box::pin(check_counterparts(core, context.unsealed, context.namespace(), &new_paths)).await?;
+    Box::pin(find_rules(core, context.unsealed, context.namespace(), &has_name)).await
 }
 
 /// Returns the warnings for the entities with these ids, which a merge ends.
@@ -88,6 +113,64 @@ pub(crate) async fn merge_warnings(core: &Core, context: &EndpointContext<'_>, i
             || is_restricting(rule) && TEMPLATES.iter().any(|template| rule.path.contains(template))
     };
     warnings_or_failure(Box::pin(find_rules(core, context.unsealed, context.namespace(), &has_entity)).await)
+}
+
+/// Returns the paths at which a restricting rule must hold after the change. It also gets all rules of that policy.
+type NewPaths<'a> = &'a (dyn Fn(&PathRule, &[PathRule]) -> Vec<String> + Sync);
+
+async fn check_counterparts(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    namespace: NamespaceId,
+    new_paths: NewPaths<'_>,
+) -> Result<()> {
+    let mut policies = RecordCursor::in_namespace(core, unsealed, namespace, Kind::Policy, "")?;
+    while let Some(StoredPolicy { name, text, .. }) = policies.next().await? {
+        let Ok(Policy { rules, .. }) = Policy::parse_stored(&name, &text) else { continue };
+        for rule in rules.iter().filter(|rule| is_restricting(rule)) {
+            let missing: Vec<String> =
+                new_paths(rule, &rules).into_iter().filter(|path| !has_counterpart(rule, &rules, path)).collect();
+            if !missing.is_empty() {
+                return Err(Error::invalid(format!(
+                    "the change would lift the restriction of the policy {name:?} on \"{:.200}\": first add the same rule for \
+                     {missing:?}",
+                    rule.path
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether one of `all` restricts `path` as `rule` does. Wildcards and templates in `path` count as ordinary text.
+fn has_counterpart(rule: &PathRule, all: &[PathRule], path: &str) -> bool {
+    let denies = |rule: &PathRule| rule.capabilities.has(Capability::Deny);
+    let mut strict = all.iter().filter(|other| denies(other) || !denies(rule) && is_restricting(other));
+    strict.any(|other| other.path == path || Pattern::parse(&other.path).is_some_and(|pattern| pattern.matches(path)))
+}
+
+/// Replaces the segments of a rule's path that match the folder `from`.
+fn path_after_move(path: &str, from: &str, to: &str) -> String {
+    match path.splitn(from.matches('/').count() + 1, '/').nth(from.matches('/').count()) {
+        Some(rest) => format!("{to}{rest}"),
+        None if path.ends_with('*') => format!("{to}*"),
+        None => to.trim_end_matches('/').to_string(),
+    }
+}
+
+/// The folders through which version 2 of KV reaches a secret.
+const KV2_FOLDERS: [&str; 6] = ["data/", "metadata/", "subkeys/", "delete/", "undelete/", "destroy/"];
+
+/// Limits on parameters have no counterpart in version 2, so they get only the warning.
+fn paths_after_upgrade(rule: &PathRule, all: &[PathRule], mount: &str) -> Vec<String> {
+    let rest = path_after_move(&rule.path, mount, "");
+    let is_counterpart = |rest: &str| all.iter().any(|other| path_after_move(&other.path, mount, "") == rest);
+    let is_for_version_2 = KV2_FOLDERS.iter().chain(&["detailed-metadata/"]).any(|folder| rest.starts_with(folder))
+        || rest.strip_prefix("+/").is_some_and(is_counterpart);
+    match rule.capabilities.has(Capability::Deny) && !rest.is_empty() && !is_for_version_2 {
+        true => KV2_FOLDERS.iter().map(|folder| format!("{mount}{folder}{rest}")).collect(),
+        false => Vec::new(),
+    }
 }
 
 async fn find_rules(

@@ -32,14 +32,14 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         fields: &[
             PATHS,
             PATH,
-            Field::new("token", FieldKind::Text, "The token.").required_with(INVALID_TOKEN).secret(),
+            Field::new("token", FieldKind::Text, "The token.").required_with(INVALID_TOKEN).secret().trimmed(),
         ],
         verbs: &capability_operations(serve!(read_for_token)),
     },
     Endpoint {
         path: "capabilities-accessor",
         about: "Capabilities of the token with this accessor on the given paths.",
-        fields: &[PATHS, PATH, Field::new("accessor", FieldKind::Text, "Accessor of the token.").required()],
+        fields: &[PATHS, PATH, Field::new("accessor", FieldKind::Text, "Accessor of the token.").required().trimmed()],
         verbs: &capability_operations(serve!(read_for_accessor)),
     },
     Endpoint {

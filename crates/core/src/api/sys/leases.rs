@@ -30,15 +30,15 @@ use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store;
 use holdfast_raft::barrier::BarrierTxn;
 
-const LEASE_ID: Field = Field::new("lease_id", FieldKind::Text, "Id of the lease.");
-const URL_LEASE_ID: Field = Field::new("url_lease_id", FieldKind::Text, "Id of the lease.");
+const LEASE_ID: Field = Field::new("lease_id", FieldKind::Text, "Id of the lease.").trimmed();
+const URL_LEASE_ID: Field = Field::new("url_lease_id", FieldKind::Text, "Id of the lease.").trimmed();
 const INCREMENT: Field = Field::new("increment", FieldKind::Duration, "Requested time until the lease expires.");
 const SYNC: Field = Field::new(
     "sync",
     FieldKind::Flag,
     "Whether the answer waits for the end of the revocation, which is the default.",
 );
-const PREFIX: Field = Field::new("prefix", FieldKind::Text, "Prefix of the lease ids.");
+const PREFIX: Field = Field::new("prefix", FieldKind::Text, "Prefix of the lease ids.").trimmed();
 const NO_LEASE: &str = "lease_id must be specified";
 const TYPE: Field =
     Field::new("type", FieldKind::Text, "Must be `irrevocable`.").one_of(&["irrevocable"]).checked_by_function();
@@ -559,14 +559,7 @@ pub(super) async fn revoke_mount_leases(
     path: &str,
     now: UnixTime,
 ) -> Result<()> {
-    let mark = PrefixRevocation {
-        prefix: path.to_string(),
-        until: now,
-        behind: Vec::new(),
-        force: false,
-        namespace: namespace.id().number(),
-    };
-    mark.begin(txn, namespace, id).await.map(drop)
+    PrefixRevocation::new(path.to_string(), now).begin(txn, namespace, id).await.map(drop)
 }
 
 /// Returns the id of the lease from the request's body or path.

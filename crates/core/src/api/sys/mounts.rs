@@ -15,7 +15,7 @@ use crate::jobs::prefix_revocation::revocation_cutoff;
 use crate::request::namespaces::lower_namespace_error;
 use crate::request::record_sizes::charge_shown_mount;
 use crate::request::revocations::vacate_path;
-use holdfast_backend::MountRecovery::{Forced, Refused, Warned};
+use holdfast_backend::MountRecovery::{Forced, Refused};
 use holdfast_backend::catalog::{self, Catalog};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
@@ -156,7 +156,6 @@ async fn enable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mou
 }
 
 /// Starts to copy the mount at `source` in a loaded snapshot to `path`. The mount appears when the copy is complete.
-/// Only a careful caller needs `force` for [`Warned`], because the callers of release 0.3.0 do not send it.
 pub(crate) async fn recover_mount(
     core: &Core,
     txn: &mut BarrierTxn,
@@ -164,13 +163,12 @@ pub(crate) async fn recover_mount(
     snapshot: &mut BarrierTxn,
     source: &str,
     snapshot_id: &str,
-    (force, is_careful): (bool, bool),
+    force: bool,
 ) -> Result<Response> {
     let [path, source] = [path, source].map(|path| full_path(MountClass::Secret, path));
     let (router, _) = core.mounts.table_in_txn(snapshot).await?;
     let old = &router.by_path(&source).ok_or(Error::Absent)?.record;
-    let rule = core.mounts.describe(old).mount_recovery;
-    let refusal = match rule {
+    let refusal = match core.mounts.describe(old).mount_recovery {
         _ if old.is_moving() => Some("the mount was moving between namespaces at the time of the snapshot".into()),
         Refused => {
             let catalog = &core.mounts.catalog;
@@ -180,9 +178,7 @@ pub(crate) async fn recover_mount(
             });
             Some(format!("cannot recover a mount of type {}: only {} are supported", old.kind, supported.join(", ")))
         }
-        Forced(loss) | Warned(loss) if !force && (is_careful || matches!(rule, Forced(_))) => {
-            Some(format!("{loss}: use force to recover it"))
-        }
+        Forced(loss) if !force => Some(format!("{loss}: use force to recover it")),
         _ => is_reserved(&path).then(|| format!("cannot mount \"{path}\"")),
     };
     if let Some(refusal) = refusal {
@@ -194,12 +190,7 @@ pub(crate) async fn recover_mount(
     let namespace = txn.namespace().number();
     let mount = Mount { uuid: entropy.bytes(), accessor, path, namespace, moved: None, ..Mount::clone(old) };
     MountRecovery::begin(txn, snapshot_id, old.uuid, &mount).await?;
-    let response =
-        Response { accepted: true, ..Response::data(json!({ "changed": true, "uuid": uuid_text(&mount.uuid) })) };
-    Ok(match rule {
-        Warned(loss) if !force => response.warn(loss),
-        _ => response,
-    })
+    Ok(Response { accepted: true, ..Response::data(json!({ "changed": true, "uuid": uuid_text(&mount.uuid) })) })
 }
 
 /// Returns the record for a new mount, without the `config` of the request.

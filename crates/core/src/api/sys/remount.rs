@@ -8,6 +8,7 @@ use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::api::references::{MountChange, update_references};
 use crate::api::sys::leases::revoke_mount_leases;
 use crate::api::sys::mounts::is_reserved;
+use crate::jobs::leases::has_leases;
 use crate::jobs::mount_recovery::{check_no_namespace, check_room};
 use crate::jobs::mount_transfer::begin_transfer;
 use crate::jobs::prefix_revocation::revocation_cutoff;
@@ -24,7 +25,7 @@ use holdfast_node::namespace::Namespace;
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "remount",
-        about: "Move of a mount to another path. Its data is kept, but its leases are revoked.",
+        about: "Move of a mount to another path. Its data is kept, but its leases are revoked, except for those of certificates.",
         fields: &[
             Field::new("from", FieldKind::Text, "Current path of the mount; that of an auth method begins with auth/.")
                 .required_with(NO_PATH),
@@ -87,6 +88,16 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
     let moved = MountMove { id, from: format!("{}{from}", source.path()), to: format!("{}{to}", target.path()) };
     let mut mount = Mount { path: to, moved: Some(moved.clone()), ..Mount::clone(old) };
     let mut response = Response::data(json!({ "migration_id": moved.id })).with_top_level_data().warn(QUEUED);
+    let keeps_leases = core.mounts.backend(old).is_some_and(|backend| backend.describe().keeps_leases_at_move);
+    if keeps_leases && has_leases(core, &old.uuid).await? {
+        if source.id() != target.id() {
+            return Err(Error::invalid(format!(
+                "a move to another namespace would revoke the leased secrets of \"{from}\": wait until their leases have \
+                 ended, or revoke them"
+            )));
+        }
+        response = response.warn(format!("The existing leases stay valid, and their ids still begin with {from}"));
+    }
     let mut txn = context.txn.enter(target.id());
     if source.id() == target.id() {
         if let Some(taken) = router.conflicting_path(&mount.path) {
@@ -108,7 +119,9 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
         response = response.warn(OTHER_NAMESPACE);
     }
     // The leases must end now: a later revocation by prefix would search for them at the new path.
-    revoke_mount_leases(&mut txn, &source, &uuid, &from, revocation_cutoff(core)).await?;
+    if !keeps_leases {
+        revoke_mount_leases(&mut txn, &source, &uuid, &from, revocation_cutoff(core)).await?;
+    }
     if old.class == MountClass::Auth {
         vacate_path(context.unsealed, &mut txn.enter(source.id()), &from);
     }

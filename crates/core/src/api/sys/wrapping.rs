@@ -69,7 +69,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 ];
 
 const TOKEN: Field =
-    Field::new("token", FieldKind::Text, "The wrapping token; by default the caller's token.").secret();
+    Field::new("token", FieldKind::Text, "The wrapping token; by default the caller's token.").secret().trimmed();
 const LOOKED_UP: &[Field] = &[
     Field::new("creation_path", FieldKind::Text, "The path of the request whose answer is wrapped."),
     Field::new("creation_time", FieldKind::Text, "When the answer was wrapped (RFC 3339)."),

@@ -5,9 +5,10 @@ use crate::api::token::{create, lookup, renew, revoke, roles, tidy};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
 use holdfast_base::telemetry::Metric;
 
-const TOKEN: Field = Field::new("token", FieldKind::Text, "The token.").secret();
+const TOKEN: Field = Field::new("token", FieldKind::Text, "The token.").secret().trimmed();
 
 const ACCESSOR: Field = Field::new("accessor", FieldKind::Text, "Accessor of the token.")
+    .trimmed()
     .required_with("1 error occurred:\n\t* missing accessor\n\n");
 
 const ROLE_NAME: Field = Field::new("role_name", FieldKind::Text, "Name of the role.").names_from("roles");
@@ -46,7 +47,7 @@ const CREATE: &[Field] = &[
         FieldKind::Flag,
         "Whether the token stays valid after the end of the caller's token. Needs sudo.",
     ),
-    Field::new("id", FieldKind::Text, "The token itself, instead of a random one. Needs sudo.").secret(),
+    Field::new("id", FieldKind::Text, "The token itself, instead of a random one. Needs sudo.").secret().trimmed(),
     Field::new(
         "entity_alias",
         FieldKind::Text,

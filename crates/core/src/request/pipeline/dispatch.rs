@@ -217,6 +217,9 @@ impl Dispatch<'_> {
                 }
                 Box::pin(core.log_in(unsealed, self.txn, mount, request, *login)).await
             }
+            Effect::DeleteUser { alias, login_path } => {
+                Box::pin(core.end_user(self.txn, authorized, &alias, &login_path)).await.map(|()| Response::empty())
+            }
             Effect::Lease(response, lease) => {
                 self.check_new_lease().await?;
                 Box::pin(core.create_lease(unsealed, self.txn, authorized, request, response, lease)).await

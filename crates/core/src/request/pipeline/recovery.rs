@@ -155,7 +155,7 @@ impl Dispatch<'_> {
                     core.mounts.namespaces.descend(unsealed, &root, names).await?.0.require_unlocked()?;
                 }
                 let mut old = old.in_namespace(owner);
-                return mounts::recover_mount(core, txn, name, &mut old, inner, id, (force, overwrite.is_some())).await;
+                return mounts::recover_mount(core, txn, name, &mut old, inner, id, force).await;
             }
             policies::recover_policy(core, unsealed, txn, name, &mut old, source).await?;
         }

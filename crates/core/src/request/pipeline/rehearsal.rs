@@ -34,7 +34,7 @@ impl Dispatch<'_> {
             Effect::Answer(_) if !self.txn.is_read_only() => false,
             Effect::Answer(_) if is_read(self.request) => !marks.issues_credential,
             Effect::Answer(_) => marks.in_rehearsal || marks.rehearsal_field.is_some_and(is_only_field),
-            Effect::Act(_) | Effect::Lease(..) => false,
+            Effect::Act(_) | Effect::Lease(..) | Effect::DeleteUser { .. } => false,
         })
     }
 

@@ -105,7 +105,7 @@ impl<'a> RequestSubject<'a> {
 
     fn parameter_or_field(self, request: &'a Request, field: &str) -> &'a str {
         match self.parameter {
-            "" => request.data.get(field).and_then(Value::as_str).unwrap_or_default(),
+            "" => request.data.get(field).and_then(Value::as_str).unwrap_or_default().trim(),
             parameter => parameter,
         }
     }

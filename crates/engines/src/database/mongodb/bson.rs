@@ -111,6 +111,15 @@ impl<'a> Document<'a> {
         Document::parse(bytes)
     }
 
+    /// Returns one text of each document in an array.
+    pub(super) fn text_of_each(self, array: &str, name: &str) -> Vec<&'a str> {
+        let text = |(_, item)| match item {
+            FieldValue::Nested(bytes) => Document::parse(bytes)?.text(name),
+            _ => None,
+        };
+        self.nested(array).unwrap_or_default().fields().filter_map(text).collect()
+    }
+
     /// Returns the texts of an array.
     pub(super) fn texts(self, name: &str) -> Vec<&'a str> {
         self.nested(name).unwrap_or_default().fields().filter_map(|(_, value)| value.as_text()).collect()

@@ -17,9 +17,23 @@ pub(in crate::database) const WRITE_CONCERN: &str = "write_concern";
 
 #[derive(Clone, Copy)]
 pub(in crate::database) enum UserCommand<'a> {
-    Create { user: &'a str, password: &'a str, statement: &'a Statement },
-    Drop { user: &'a str, database: &'a str },
-    SetPassword { user: &'a str, password: &'a str },
+    Create {
+        user: &'a str,
+        password: &'a str,
+        statement: &'a Statement,
+    },
+    /// Returns the databases in which the user exists.
+    Find {
+        user: &'a str,
+    },
+    Drop {
+        user: &'a str,
+        database: &'a str,
+    },
+    SetPassword {
+        user: &'a str,
+        password: &'a str,
+    },
 }
 
 /// A creation or revocation statement.

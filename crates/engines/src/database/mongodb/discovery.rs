@@ -125,7 +125,11 @@ async fn build_tls_config(
     connection: &Connection,
     url: &MongoUrl,
 ) -> Result<Option<Arc<rustls::ClientConfig>>, String> {
-    if !(url.has_tls || url.tls_files.has_files() || connection.requires_tls()) {
+    if !(url.has_tls == Some(true)
+        || url.tls_files.has_files()
+        || connection.requires_tls()
+        || connection.implies_tls())
+    {
         return Ok(None);
     }
     let TlsFiles { ca_cert_bytes, client_pem, skip_verify, .. } = tls_files(connection);

@@ -12,11 +12,11 @@ use subtle::ConstantTimeEq;
 
 use super::ADMIN;
 use super::bson::DocumentBuilder;
-use super::url::{Mechanism, MongoUrl, decode};
+use super::url::{Mechanism, MongoUrl};
 use super::wire::{self, Wire};
 use crate::database::config::Connection;
 use crate::database::sessions::DatabaseError;
-use crate::database::statements::fill_login;
+use crate::database::statements::{decode_url_part, fill_login};
 use holdfast_base::runtime::{Pool, Runtime};
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -78,7 +78,7 @@ impl Credentials {
             }
         };
         // Vault inserts the password into the URL as it is, so its operators encode special characters in that field.
-        let decoded = decode(&self.password);
+        let decoded = decode_url_part(&self.password).unwrap_or_else(|_| self.password.clone());
         match self.run_scram(runtime, wire, mechanism, &self.password).await {
             Err(DatabaseError::Login(_)) if decoded != self.password => {
                 self.run_scram(runtime, wire, mechanism, &decoded).await

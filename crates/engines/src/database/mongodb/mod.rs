@@ -7,9 +7,11 @@ mod login;
 pub mod url;
 mod wire;
 
+use std::collections::BTreeSet;
+
 use super::config::Connection;
 use super::sessions::{DatabaseError, DatabaseKind, Protocol};
-use bson::DocumentBuilder;
+use bson::{Document, DocumentBuilder};
 use holdfast_base::runtime::Runtime;
 use login::Credentials;
 use url::MongoUrl;
@@ -76,13 +78,14 @@ impl Session {
         !self.was_refused && self.wire.run(ADMIN, wire::hello()).await.is_ok_and(wire::is_primary)
     }
 
-    pub async fn run(&mut self, command: UserCommand<'_>) -> Result<(), DatabaseError> {
+    pub async fn run(&mut self, command: UserCommand<'_>) -> Result<Vec<String>, DatabaseError> {
         let new = DocumentBuilder::default();
         let (database, fields) = match command {
             UserCommand::Create { user, password, statement } => (
                 statement.database(),
                 new.text("createUser", user).text("pwd", password).array("roles", statement.roles()),
             ),
+            UserCommand::Find { user } => return self.find_user(user).await,
             UserCommand::Drop { user, database } => (database, new.text("dropUser", user)),
             UserCommand::SetPassword { user, password } => {
                 let database = if user == self.own_user { &self.own_database } else { &self.static_database };
@@ -90,8 +93,43 @@ impl Session {
             }
         };
         let fields = fields.document("writeConcern", &self.write_concern).integer("maxTimeMS", PATIENCE_MILLISECONDS);
-        let done = self.wire.run(database, fields).await.map(drop);
+        let done = self.wire.run(database, fields).await.map(|_| Vec::new());
         self.was_refused = matches!(done, Err(DatabaseError::Refused(_)));
         done
     }
+
+    /// Without the right to view all users, this searches the databases in which the own user has a role.
+    async fn find_user(&mut self, user: &str) -> Result<Vec<String>, DatabaseError> {
+        let new = DocumentBuilder::default;
+        let databases = |answer: Document<'_>, array| {
+            Vec::from_iter(answer.text_of_each(array, "db").into_iter().map(String::from))
+        };
+        let everywhere = new().document("usersInfo", &new().flag("forAllDBs", true));
+        match self.wire.run(ADMIN, everywhere.document("filter", &new().text("user", user))).await {
+            Err(DatabaseError::Refused(_)) => {}
+            answer => return answer.map(|answer| databases(answer, "users")),
+        }
+        let status = self.wire.run(ADMIN, new().integer("connectionStatus", 1)).await?;
+        let own = databases(status.nested("authInfo").unwrap_or_default(), "authenticatedUserRoles");
+        let mut found = Vec::new();
+        for database in BTreeSet::from_iter(own) {
+            match self.wire.run(&database, new().text("usersInfo", user)).await {
+                Err(DatabaseError::Refused(_)) => {}
+                answer => found.extend(databases(answer?, "users")),
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Returns the connection for a login as the user of a static role, which is in the database of the URL.
+pub(super) fn for_static_user(mut connection: Connection) -> Connection {
+    let database = MongoUrl::parse(&connection.url).map(|url| url.database).unwrap_or_default();
+    let separator = if connection.url.rsplit('@').next().is_some_and(|rest| rest.contains('?')) { '&' } else { '?' };
+    connection.url += &format!("{separator}authSource={}", holdfast_outbound::percent_encode(&database));
+    // This field would replace the login by a password.
+    if !connection.tls_certificate_key.is_empty() {
+        connection.tls_certificate = std::mem::take(&mut connection.tls_certificate_key);
+    }
+    connection
 }

@@ -1,8 +1,7 @@
 //! Connection strings (MongoDB's manual, "Connection Strings").
 
-use percent_encoding::percent_decode_str;
-
 use super::ADMIN;
+use crate::database::statements::decode_url_part as decode;
 use holdfast_outbound::TlsFiles;
 
 /// The most members that a replica set can have.
@@ -33,7 +32,7 @@ pub struct MongoUrl {
     pub(super) is_srv: bool,
     pub(super) srv_service: Option<String>,
     /// Each is `HOST:PORT`, or the path of a Unix socket.
-    pub(super) hosts: Vec<String>,
+    pub(in crate::database) hosts: Vec<String>,
     /// User and password; may contain `{{username}}` and `{{password}}`.
     pub(super) user: String,
     pub(super) password: String,
@@ -42,7 +41,8 @@ pub struct MongoUrl {
     pub(super) mechanism: Option<Mechanism>,
     pub(super) replica_set: Option<String>,
     pub(super) is_direct: bool,
-    pub(super) has_tls: bool,
+    /// `None` if the text does not say.
+    pub(in crate::database) has_tls: Option<bool>,
     pub(super) tls_files: TlsFiles,
     /// Parameters that restrict the connection in a way that is not supported.
     pub(in crate::database) unsupported: Vec<String>,
@@ -58,8 +58,11 @@ impl MongoUrl {
             Some(("mongodb+srv", rest)) => (true, rest),
             _ => return Err(malformed()),
         };
-        let (authority, rest) = rest.split_once('/').unwrap_or((rest, ""));
-        let (database, options) = rest.split_once('?').unwrap_or((rest, ""));
+        // A password may contain a question mark.
+        let login_end = rest.split('/').next().and_then(|start| start.rfind('@')).unwrap_or(0);
+        let (place, options) = rest.split_at(rest[login_end..].find('?').map_or(rest.len(), |at| login_end + at));
+        let (authority, database) = place.split_once('/').unwrap_or((place, ""));
+        let options = options.trim_start_matches('?');
         let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         if is_srv && hosts.contains([',', ':', '%']) {
@@ -68,19 +71,19 @@ impl MongoUrl {
         if hosts.split(',').count() > HOSTS_MAX {
             return Err(format!("expected at most {HOSTS_MAX} hosts"));
         }
-        let parse_seed = |host| Some(decode(host)).filter(|path| path.starts_with('/')).or_else(|| parse_host(host));
+        let parse_seed = |host| decode(host).ok().filter(|path| path.starts_with('/')).or_else(|| parse_host(host));
         let mut url = MongoUrl {
             is_srv,
-            has_tls: is_srv,
+            has_tls: is_srv.then_some(true),
             hosts: hosts.split(',').map(parse_seed).collect::<Option<_>>().ok_or_else(malformed)?,
-            user: decode(user),
-            password: decode(password),
-            database: decode(if database.is_empty() { ADMIN } else { database }),
+            user: decode(user)?,
+            password: decode(password)?,
+            database: decode(if database.is_empty() { ADMIN } else { database })?,
             ..MongoUrl::default()
         };
         for option in options.split(['&', ';']).filter(|option| !option.is_empty()) {
             let (name, value) = option.split_once('=').ok_or("expected NAME=VALUE for each parameter")?;
-            url.apply_option(&decode(name), decode(value))?;
+            url.apply_option(&decode(name)?, decode(value)?)?;
         }
         Ok(url)
     }
@@ -99,7 +102,7 @@ impl MongoUrl {
             "srvservicename" => self.srv_service = Some(value),
             "directconnection" => self.is_direct = flag?,
             "connect" => self.is_direct = value.eq_ignore_ascii_case("direct"),
-            "tls" | "ssl" => self.has_tls = flag?,
+            "tls" | "ssl" => self.has_tls = Some(flag?),
             "tlsinsecure" | "sslinsecure" => files.skip_verify = flag?,
             "tlscafile" | "sslcertificateauthorityfile" => files.ca_cert = Some(value.into()),
             "tlscertificatefile" => files.client_cert = Some(value.into()),
@@ -139,10 +142,6 @@ pub(super) fn host_name(host: &str) -> &str {
     host.rsplit_once(':').map_or(host, |(name, _)| name).trim_matches(['[', ']'])
 }
 
-pub(super) fn decode(text: &str) -> String {
-    percent_decode_str(text).decode_utf8_lossy().into_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -154,8 +153,10 @@ mod tests {
                 .unwrap();
         assert_eq!(url.hosts, ["one:27017", "two:1", "[::1]:27017", "/run/m.sock"]);
         assert_eq!([url.user, url.password, url.database], ["a@b", "{{password}}", "admin"]);
-        assert_eq!((url.has_tls, url.auth_source.as_deref()), (true, Some("x")));
-        assert!(MongoUrl::parse("mongodb+srv://db.example.com").unwrap().has_tls);
+        assert_eq!((url.has_tls, url.auth_source.as_deref()), (Some(true), Some("x")));
+        for text in ["mongodb+srv://db.example.com", "mongodb://db?tls=true", "mongodb://a:b?c@db?tls=true"] {
+            assert_eq!(MongoUrl::parse(text).unwrap().has_tls, Some(true), "{text}");
+        }
     }
 
     #[test]
@@ -163,7 +164,7 @@ mod tests {
         for text in [
             "db",
             "mongodb://",
-            "mongodb://db?tls=true",
+            "mongodb://a:%ff@db",
             "mongodb://db/?tls",
             "mongodb://db/?tls=maybe",
             "mongodb+srv://a:1",

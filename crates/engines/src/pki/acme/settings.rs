@@ -126,8 +126,14 @@ impl Settings {
 pub(in super::super) async fn serve(call: Call<'_>) -> Result<Response> {
     let mut settings = Settings::load(call.txn).await?;
     if call.request.operation != Operation::Read {
-        let mut fields = settings.to_json();
+        let (mut fields, was_enabled) = (settings.to_json(), settings.enabled);
         merge_request_fields(&mut fields, call.request)?;
+        let is_chosen = call.request.data.get(POLICY).is_some_and(|policy| !policy.is_null());
+        if fields["enabled"] == true && !was_enabled && !is_chosen && fields[POLICY] == "sign-verbatim" {
+            let text =
+                "is needed to enable ACME: `role:NAME`, `forbid`, or `sign-verbatim`, which signs any proven name";
+            return Err(Error::field(POLICY, text));
+        }
         settings = serde_json::from_value(Value::Object(fields))
             .map_err(|error| Error::invalid(format!("invalid settings: {error}")))?;
         settings.eab_policy.make_ascii_lowercase();
@@ -136,5 +142,7 @@ pub(in super::super) async fn serve(call: Call<'_>) -> Result<Response> {
     }
     Ok(Response::data(json!(settings.to_json())))
 }
+
+const POLICY: &str = "default_directory_policy";
 
 const SETTINGS: &str = "acme/settings";

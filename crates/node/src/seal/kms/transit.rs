@@ -199,7 +199,10 @@ impl Kms for Transit {
     /// A proxy may refuse this path, so only an outage is an error.
     fn target(&self) -> BoxFuture<'_, Result<TargetCluster, KmsError>> {
         Box::pin(async move {
-            let answer = self.http.send(Request::get(format!("{}/v1/sys/seal-status", self.options.address))).await?;
+            let request = Request::get(format!("{}/v1/sys/seal-status", self.options.address));
+            let request =
+                request.with_header(HeaderName::from_static("x-vault-request"), HeaderValue::from_static("true"));
+            let answer = self.http.send(request).await?;
             let status: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
             if answer.status.is_server_error() || answer.status.as_u16() == 429 {
                 return Err(classify_error(&answer));

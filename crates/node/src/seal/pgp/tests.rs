@@ -171,3 +171,26 @@ fn files_may_have_any_form() {
     assert!(private.contains("private"), "{private}");
     assert!(read_key_file(b"").is_err() && read_key_file(b"what is this?").is_err());
 }
+
+#[test]
+fn a_file_with_the_keys_of_two_people_is_refused() {
+    let keys = keys();
+    let both = [decode(&keys["ann"]).expect("base64"), decode(&keys["bob"]).expect("base64")].concat();
+    let armoured =
+        |name: &str| format!("{ARMOUR}PUBLIC KEY BLOCK-----\n\n{}\n-----END PGP PUBLIC KEY BLOCK-----\n", keys[name]);
+    for error in [
+        read(&STANDARD.encode(&both)).map(drop),
+        read_key_file(&both).map(drop),
+        read_key_file((armoured("ann") + &armoured("bob")).as_bytes()).map(drop),
+    ] {
+        assert_eq!(error, Err(PgpError::Malformed(SEVERAL.into())));
+    }
+}
+
+#[test]
+fn the_refusal_of_an_unsupported_key_names_its_algorithm() {
+    for (key, name) in [("brainpool", "brainpoolP256r1"), ("elgamal", "Elgamal")] {
+        let error = read(&keys()[key]).expect_err(key).to_string();
+        assert!(error.contains(name) && error.contains(SUPPORTED), "{error}");
+    }
+}

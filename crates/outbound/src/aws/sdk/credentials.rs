@@ -120,7 +120,7 @@ impl Client {
     }
 
     /// Assumes the role of the options as the container or the machine. If that fails, returns their own credentials,
-    /// as Vault does. Earlier releases used only these, and a node must not stay sealed after its upgrade.
+    /// as Vault does.
     async fn role_or_host_credentials(&self) -> Result<SourcedCredentials, Error> {
         let host = self.host_credentials().await?;
         let Some(role) = self.configured_role() else { return Ok(host) };
@@ -148,11 +148,11 @@ impl Client {
     async fn host_credentials(&self) -> Result<SourcedCredentials, Error> {
         let container = ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"];
         if container.iter().any(|name| self.env_variable(name).is_some()) {
-            let source = "the container's role".into();
-            return match self.lenient_container_credentials().await {
-                Some(found) => Ok(SourcedCredentials { credentials: found?, source }),
-                None => attach_source(self.container_provider().provide_credentials().await, source),
+            let source = match self.env.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
+                Some(file) => format!("the container's role, with the token in {file:?}"),
+                None => "the container's role".into(),
             };
+            return attach_source(self.container_provider().provide_credentials().await, source);
         }
         const NONE: &str =
             "no AWS credentials in the configuration, the environment, a profile, a web identity or a container";
@@ -196,20 +196,15 @@ impl Client {
     }
 
     async fn profile_credentials(&self) -> Result<Option<SourcedCredentials>, Error> {
-        let (name, mut files) = (self.profile_name(), self.profile_files());
-        let mut profiles = load_with_profile(&files, name).await;
-        // A mistake in `~/.aws/config`, or a loose syntax, does not hide keys in the file of credentials.
-        if !matches!(profiles, Ok(Some(_)))
-            && let Some(tidied) = self.normalized_credentials_file().await
-            && let Ok(Some(found)) = load_with_profile(&tidied, name).await
-        {
-            (files, profiles) = (tidied, Ok(Some(found)));
-        }
-        let profiles = match (profiles?, self.configured_profile()) {
+        let (name, files) = (self.profile_name(), self.profile_files());
+        let profiles = match (load_with_profile(&files, name).await?, self.configured_profile()) {
             (Some(profiles), _) => profiles,
             (None, None) => return Ok(None),
             // After a typing error, the client must not act with another identity.
-            (None, Some(_)) => return Err(permanent_error(format!("there is no AWS profile {name:?}"))),
+            (None, Some(_)) => {
+                let file = self.configured_credentials_file().unwrap_or("~/.aws/credentials");
+                return Err(permanent_error(format!("there is no AWS profile {name:?}: {file} has no line [{name}]")));
+            }
         };
         let provider = ProfileFileCredentialsProvider::builder()
             .configure(&self.sts_provider_config().await)
@@ -230,19 +225,6 @@ impl Client {
         const ROLE: &str = "AWS_ROLE_ARN";
         let file = self.option_or_env(&self.options.web_identity_token_file, FILE);
         let Some((file, role)) = file.zip(self.option_or_env(&self.options.role_arn, ROLE)) else { return Ok(None) };
-        // Earlier releases preferred the variables, and a node must not stay sealed after its upgrade.
-        let former = (self.env_variable(FILE).unwrap_or(file), self.env_variable(ROLE).unwrap_or(role));
-        match self.assume_web_identity(file, role).await {
-            Err(error) if former != (file, role) => {
-                let found = self.assume_web_identity(former.0, former.1).await.map_err(|_| error.clone())?;
-                tracing::warn!(%error, "could not use the configured web identity, using {}", found.source);
-                Ok(Some(found))
-            }
-            result => result.map(Some),
-        }
-    }
-
-    async fn assume_web_identity(&self, file: &str, role: &str) -> Result<SourcedCredentials, Error> {
         let identity = StaticConfiguration {
             web_identity_token_file: file.into(),
             role_arn: role.into(),
@@ -251,7 +233,8 @@ impl Client {
         let config = self.sts_provider_config().await;
         let provider =
             WebIdentityTokenCredentialsProvider::builder().configure(&config).static_configuration(identity).build();
-        attach_source(provider.provide_credentials().await, format!("role {role} by the web identity in {file}"))
+        let source = format!("role {role} by the web identity in {file}");
+        attach_source(provider.provide_credentials().await, source).map(Some)
     }
 
     fn container_provider(&self) -> EcsCredentialsProvider {

@@ -8,7 +8,6 @@ mod ca_bundle;
 mod calls;
 mod credentials;
 mod endpoints;
-mod lenient;
 mod process;
 mod query;
 mod sign;
@@ -30,7 +29,7 @@ use super::{DEFAULT_REGION, Error, Options};
 use crate::{Http, HttpOptions};
 use ca_bundle::{BundleSource, CaBundle};
 use credentials::SourcedCredentials;
-use holdfast_base::runtime::{Disk, Runtime};
+use holdfast_base::runtime::Runtime;
 use holdfast_base::sync::Mutex;
 use transport::Transport;
 
@@ -39,7 +38,6 @@ pub struct Client {
     transport: Transport,
     /// Uses no proxy, because only the machine itself can reach its metadata service.
     direct: Transport,
-    disk: Disk,
     env: Arc<BTreeMap<String, String>>,
     options: Options,
     /// The reason why this client may not use the settings and credentials of the process.
@@ -84,12 +82,13 @@ impl Client {
         env: &Arc<BTreeMap<String, String>>,
         options: Options,
     ) -> Result<Client, Error> {
-        let own = runtime.for_server_identity();
-        let direct = Http::new(own.clone(), HttpOptions { deadline: METADATA_DEADLINE, ..HttpOptions::default() });
+        let direct = Http::new(
+            runtime.for_server_identity(),
+            HttpOptions { deadline: METADATA_DEADLINE, ..HttpOptions::default() },
+        );
         let mut client = Client {
             transport: Transport::new(http, runtime.clock.clone()),
             direct: Transport::new(direct, runtime.clock.clone()),
-            disk: own.disk,
             identity_refusal: runtime.check_server_identity().err().map(|error| error.to_string()),
             env: Arc::clone(env),
             options,
@@ -181,6 +180,10 @@ impl Client {
 
     fn option_or_env<'a>(&'a self, option: &'a Option<String>, variable: &str) -> Option<&'a str> {
         option.as_deref().filter(|text| !text.is_empty()).or_else(|| self.env_variable(variable))
+    }
+
+    fn metadata_client(&self) -> aws_config::imds::Client {
+        aws_config::imds::Client::builder().configure(&self.direct.to_provider_config()).max_attempts(1).build()
     }
 
     fn is_imds_enabled(&self) -> bool {

@@ -26,6 +26,7 @@ impl Copier {
     pub(super) async fn copy_settings(&self, object: &Object) -> Result<Verdict, RequestError> {
         let kind = object.kind;
         let Some(mut data) = object.read(&self.servers.old).await? else { return Ok(Verdict::Passed) };
+        object.report_caveats(&data, &self.report);
         if let Some(verdict) = self.adapt(object, &mut data).await? {
             return Ok(verdict);
         }

@@ -25,6 +25,7 @@ use std::sync::Arc;
 use crate::cli::Failure;
 use crate::cli::context::Context;
 use crate::client::ApiRequest;
+pub use holdfast_backend::import::kinds::text;
 use server::{Server, Side};
 
 /// A JSON object of the API.
@@ -86,11 +87,6 @@ impl Servers {
         let (old, new) = (self.old.status().await?, self.new.status().await?);
         Ok(!old.cluster_id.is_empty() && old.cluster_id == new.cluster_id && old.version == new.version)
     }
-}
-
-/// Returns a field that is a string; empty if it is missing.
-pub fn text<'a>(data: &'a Data, field: &str) -> &'a str {
-    data.get(field).and_then(serde_json::Value::as_str).unwrap_or_default()
 }
 
 /// Returns the strings of a field that is a list.

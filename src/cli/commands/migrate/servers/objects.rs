@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::ids::IdMap;
 use super::kinds::{self, Class, Kind, Shape};
+use super::report::{FindingKind, Report};
 use super::server::{ListResponse, RequestError, Server, Side};
 use super::{Data, Servers, number, text};
 use crate::cli::Failure;
@@ -194,6 +195,13 @@ impl Object {
             listing.names.retain(|id| !inherited.contains(id));
         }
         Ok(listing)
+    }
+
+    /// Reports each caveat once for all objects of this kind in the mount.
+    pub fn report_caveats(&self, data: &Data, report: &Report) {
+        for advice in self.kind.caveats_of(data) {
+            report.add(FindingKind::Changed, &Object::top(&self.mount, self.kind).path(), advice);
+        }
     }
 
     /// Reads the object; `None` if the server does not have it.

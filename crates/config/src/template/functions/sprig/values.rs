@@ -10,7 +10,8 @@ pub const ALL: &[Function] = &[
     function("sprig_default", 1, ANY, |_, a| Ok(a.value(if a.value(1).is_true() { 1 } else { 0 }).clone())),
     function("sprig_empty", 1, 1, |_, a| Ok((!a.value(0).is_true()).into())),
     function("sprig_coalesce", 0, ANY, |_, a| {
-        Ok(a.0.iter().find(|value| value.is_true()).cloned().unwrap_or(Value::Nil))
+        let absent = || a.0.last().filter(|value| value.is_nil());
+        Ok(a.0.iter().find(|value| value.is_true()).or_else(absent).cloned().unwrap_or(Value::Nil))
     }),
     function("sprig_ternary", 3, 3, |_, a| Ok(a.value(if a.value(2).is_true() { 0 } else { 1 }).clone())),
     function("sprig_all", 0, ANY, |_, a| Ok(a.0.iter().all(Value::is_true).into())),
@@ -48,7 +49,7 @@ fn deep_copy(value: &Value) -> Value {
 /// Returns the name of the value's kind in Go's package `reflect`.
 fn go_kind(value: &Value) -> &'static str {
     match value {
-        Value::Nil => "invalid",
+        Value::Nil | Value::Absent(_) => "invalid",
         Value::Number(_) => "string",
         Value::List(_) => "slice",
         Value::Map(_) => "map",

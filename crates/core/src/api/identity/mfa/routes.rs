@@ -54,8 +54,8 @@ const METHOD_SHOWN: &[Field] = &[
 const NAMESPACE_ID: Field = Field::new("namespace_id", FieldKind::Text, "Id of the namespace.");
 const NAMESPACE_PATH: Field =
     Field::new("namespace_path", FieldKind::Text, "Path of the namespace; empty for the root.");
-const METHOD_ID: Field = Field::new("method_id", FieldKind::Text, "Id of the method.");
-const ENTITY_ID: Field = Field::new("entity_id", FieldKind::Text, "Id of the entity.");
+const METHOD_ID: Field = Field::new("method_id", FieldKind::Text, "Id of the method.").trimmed();
+const ENTITY_ID: Field = Field::new("entity_id", FieldKind::Text, "Id of the entity.").trimmed();
 const SECRET: &[Field] = &[
     Field::new("url", FieldKind::Text, "URL with the secret for authenticator apps.").secret(),
     Field::new("barcode", FieldKind::Text, "The URL as a QR code: PNG in base64.").secret(),

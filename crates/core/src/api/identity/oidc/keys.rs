@@ -16,6 +16,7 @@ use crate::api::identity::optional_text;
 use crate::jobs::gate::admits_rotation;
 use holdfast_backend::jws::{ES512, Es512Key};
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::rotation::timing::unless_future;
 use holdfast_backend::{MountTxn, json as record};
 use holdfast_base::runtime::{Entropy, Offload, Pool, UnixTime};
 
@@ -191,7 +192,9 @@ pub(super) async fn load_signing_key(
     name: &str,
 ) -> Result<Option<NamedKey>> {
     let Some(mut key) = find_key(context, name).await? else { return Ok(None) };
-    if context.now.since(key.signing.since) >= key.rotation_period && admits_rotation(core).await? {
+    if context.now.since(unless_future(key.signing.since, context.now)) >= key.rotation_period
+        && admits_rotation(core).await?
+    {
         let runtime = &core.runtime;
         key.rotate(key.verification_ttl, context.now, &runtime.entropy, &runtime.offload).await?;
         record::put(&mut context.mount_view(), &format!("{KEYS}{name}"), &key);
@@ -226,7 +229,21 @@ pub(super) async fn write_key(core: &Core, context: &mut EndpointContext<'_>) ->
     let mut key =
         found.unwrap_or_else(|| NamedKey { rotation_period: DAY, verification_ttl: DAY, ..NamedKey::default() });
     key.rotation_period = context.request.duration("rotation_period")?.unwrap_or(key.rotation_period);
-    key.verification_ttl = context.request.duration("verification_ttl")?.unwrap_or(key.verification_ttl);
+    let verification_ttl = context.request.duration("verification_ttl")?.unwrap_or(key.verification_ttl);
+    if verification_ttl < key.verification_ttl && !is_new {
+        let mut users = select_roles(context, |role| role.ttl > verification_ttl).await?;
+        users.extend(super::provider::clients_of_key(context, verification_ttl).await?);
+        if !users.is_empty() {
+            return Err(Error::field(
+                "verification_ttl",
+                &format!(
+                    "the tokens of these roles or clients live longer, and would fail after a rotation: {}",
+                    users.join(", ")
+                ),
+            ));
+        }
+    }
+    key.verification_ttl = verification_ttl;
     key.allowed_client_ids = context.request.list("allowed_client_ids")?.unwrap_or(key.allowed_client_ids);
     if key.rotation_period < Duration::from_secs(60) {
         return Err(Error::invalid("rotation_period must be at least one minute"));
@@ -259,14 +276,20 @@ pub(super) async fn rotate_key(core: &Core, context: &mut EndpointContext<'_>) -
     Ok(Response::empty())
 }
 
-pub(super) async fn delete_key(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+/// Returns the names of the roles that use the request's key and are `chosen`.
+async fn select_roles(context: &mut EndpointContext<'_>, chosen: impl Fn(&Role) -> bool) -> Result<Vec<String>> {
     let mut users = Vec::new();
     for name in list_in_read_set(context, ROLES).await? {
         let role: Option<Role> = record::get(&mut context.mount_view(), &format!("{ROLES}{name}")).await?;
-        if role.is_some_and(|role| role.key == context.param()) {
+        if role.is_some_and(|role| role.key == context.param() && chosen(&role)) {
             users.push(name);
         }
     }
+    Ok(users)
+}
+
+pub(super) async fn delete_key(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let users = select_roles(context, |_| true).await?;
     check_unused("key", context.param(), "roles", users)?;
     check_key_unused(context).await?;
     let place = format!("{KEYS}{}", context.param());

@@ -29,9 +29,9 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             ),
             Field::new("parameters", FieldKind::Map, "The fields of the request."),
             Field::new("wrap_ttl", FieldKind::Duration, "The wrapping TTL of the request."),
-            Field::new("token", FieldKind::Text, "The token of the request.").secret(),
-            Field::new("accessor", FieldKind::Text, "The accessor of the request's token."),
-            Field::new("entity_id", FieldKind::Text, "The entity of the request's token."),
+            Field::new("token", FieldKind::Text, "The token of the request.").secret().trimmed(),
+            Field::new("accessor", FieldKind::Text, "The accessor of the request's token.").trimmed(),
+            Field::new("entity_id", FieldKind::Text, "The entity of the request's token.").trimmed(),
             Field::new("policies", FieldKind::List, "The policies of the request's token; `default` is not added."),
             Field::new("draft", FieldKind::Text, "The text of one more policy of that token. It is not stored.")
                 .multiline()

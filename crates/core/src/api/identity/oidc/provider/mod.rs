@@ -239,6 +239,12 @@ pub(super) async fn check_key_unused(context: &mut EndpointContext<'_>) -> Resul
     check_unused("key", key, "clients", users)
 }
 
+/// Returns the clients of the request's key whose tokens live longer than `ttl`.
+pub(super) async fn clients_of_key(context: &mut EndpointContext<'_>, ttl: Duration) -> Result<BTreeSet<String>> {
+    let key = context.param();
+    select_from_clients(context, |name, client| (client.key == key && client.id_token_ttl > ttl).then_some(name)).await
+}
+
 /// Returns the scheme and host at which applications reach the server.
 fn provider_host(core: &Core, provider: &Provider) -> String {
     match provider.issuer.is_empty() {

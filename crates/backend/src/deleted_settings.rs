@@ -1,0 +1,62 @@
+//! Keeps a deleted connection, hidden from clients, as long as a lease needs it for its revocation. A refusal of the
+//! deletion would break `terraform destroy`.
+
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::intent::decode;
+use crate::lease::ErasedLeases;
+use crate::logical::Result;
+use crate::{Call, MountTxn, json as record};
+use holdfast_base::limits;
+use holdfast_base::runtime::UnixTime;
+
+pub const FOLDER: &str = "deleted/";
+
+/// A check may read all leases of the mount. Before the first one, the requests that were under way have ended.
+const CHECK_INTERVAL: Duration = limits::OUTSIDE_EFFECT.saturating_mul(2);
+
+#[derive(Serialize, Deserialize)]
+struct DeletedSetting {
+    setting: Value,
+    next_check: UnixTime,
+}
+
+/// `key` is that of [`crate::Leases::revocation_setting`].
+pub fn storage_key(key: &str) -> String {
+    format!("{FOLDER}{key}")
+}
+
+pub fn keep(call: &mut Call<'_>, key: &str, setting: &impl Serialize) {
+    let deleted = DeletedSetting { setting: json!(setting), next_check: call.now.plus(CHECK_INTERVAL) };
+    record::put(call.txn, &storage_key(key), &deleted);
+}
+
+pub async fn load<T: DeserializeOwned>(txn: &mut dyn MountTxn, key: &str) -> Result<Option<T>> {
+    let deleted: Option<DeletedSetting> = record::get(txn, &storage_key(key)).await?;
+    deleted.map(|deleted| decode(&deleted.setting)).transpose()
+}
+
+pub async fn are_none_left(txn: &mut dyn MountTxn) -> Result<bool> {
+    Ok(txn.list(FOLDER, "", 1).await?.is_empty())
+}
+
+/// Checks one setting that is due, and removes it unless it is needed. Returns whether there was one.
+pub async fn remove_next_unneeded(call: Call<'_>, leases: &dyn ErasedLeases) -> Result<bool> {
+    for key in call.txn.scan(FOLDER, "", call.limits.list_page).await? {
+        let deleted: Option<DeletedSetting> = record::get(call.txn, &storage_key(&key)).await?;
+        let Some(deleted) = deleted.filter(|deleted| deleted.next_check <= call.now) else { continue };
+        let needs_setting = |secret: &Value| leases.revocation_setting(secret).as_ref() == Some(&key);
+        if call.txn.has_intent_or_lease(&needs_setting).await? {
+            let next_check = call.now.plus(CHECK_INTERVAL);
+            record::put(call.txn, &storage_key(&key), &DeletedSetting { next_check, ..deleted });
+        } else {
+            call.txn.delete(&storage_key(&key));
+        }
+        return Ok(true);
+    }
+    Ok(false)
+}

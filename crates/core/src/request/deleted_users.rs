@@ -1,0 +1,40 @@
+//! The access of a user that an auth method has deleted.
+
+use crate::Core;
+use crate::jobs::prefix_revocation::revocation_cutoff;
+use crate::request::authorize::AuthorizedRequest;
+use crate::request::revocations::PrefixRevocation;
+use holdfast_backend::logical::Result;
+use holdfast_backend::token::Entry;
+use holdfast_node::identity::{Entity, barred, store};
+use holdfast_raft::barrier::BarrierTxn;
+
+/// Begins the accessors of the mounts that return [`holdfast_backend::Effect::DeleteUser`].
+const OWN_USERS: &str = "auth_userpass_";
+
+impl Core {
+    pub(super) async fn end_user(
+        &self,
+        txn: &mut BarrierTxn,
+        authorized: &AuthorizedRequest,
+        alias: &str,
+        login_path: &str,
+    ) -> Result<()> {
+        let AuthorizedRequest { namespace, mount, .. } = authorized;
+        let mark = PrefixRevocation::new(format!("{}{login_path}/", mount.path), revocation_cutoff(self));
+        mark.begin(txn, namespace, &self.runtime.entropy.uuid()).await?;
+        barred::lift(txn, &mount.accessor, alias);
+        if let Some(entity) = store::entity_by_alias(txn, &mount.accessor, alias).await? {
+            let mut without = Entity { updated: self.access.time.for_access(), ..entity.clone() };
+            without.aliases.retain(|own| own.mount_accessor != mount.accessor);
+            store::change_entity(txn, Some(&entity), Some(&without));
+        }
+        Ok(())
+    }
+}
+
+/// No revocation reaches a batch token, so that of a user ends with the user's alias.
+pub(super) fn has_lost_its_user(entry: &Entry, entity: &Entity) -> bool {
+    let login = entry.login.as_ref().filter(|login| entry.batch && login.accessor.starts_with(OWN_USERS));
+    login.is_some_and(|login| entity.alias_at(&login.accessor).is_none())
+}
