@@ -66,7 +66,10 @@ const PLAIN_RUNS: &str = "scripts";
 const FOLDERS_MAX: usize = 5;
 
 /// Jobs that no script can give work, with the reasons.
-const JOBS_WITHOUT_SCRIPT: [(&str, &str); 1] = [("migrate_aliases", "it converts records of an older release")];
+const JOBS_WITHOUT_SCRIPT: [(&str, &str); 2] = [
+    ("migrate_aliases", "it converts records of an older release"),
+    ("index_token_paths", "it indexes the tokens of an older release"),
+];
 
 /// The cases of one kind.
 struct Group {

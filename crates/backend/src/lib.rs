@@ -49,6 +49,7 @@ pub mod rsa;
 pub mod signature;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod timetable;
 pub mod token;
 pub mod token_params;
 pub mod tools;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use crate::logical::{Error, Result};
+use crate::timetable::Timetable;
 use holdfast_base::runtime::answer_memory::AnswerMemory;
 use holdfast_base::runtime::sandbox::Sandbox;
 use holdfast_base::runtime::shares::Share;
@@ -20,6 +21,7 @@ pub struct MountCache {
     /// Only mounts of child namespaces have one.
     sandbox: OnceLock<Sandbox>,
     reserved: Mutex<BTreeMap<String, Share>>,
+    pub timetable: Timetable,
 }
 
 impl MountCache {

@@ -259,6 +259,8 @@ fn build_call<'a>(
     cubbyhole: Option<&'a Hash>,
     kept: &'a MountCache,
 ) -> Call<'a> {
+    // No node reports the writes of a test.
+    kept.timetable.clear();
     static OPTIONS: BTreeMap<String, String> = BTreeMap::new();
     static ENTROPY: std::sync::LazyLock<Entropy> = std::sync::LazyLock::new(|| Entropy::seeded_u64(1));
     // A shared pool limits the jobs of its one client, so a test would have to wait for tests on other threads.

@@ -12,6 +12,10 @@ use crate::BoxResult;
 pub trait MountTxn: Send {
     /// Returns the value of `key`.
     fn get<'a>(&'a mut self, key: &'a str) -> BoxResult<'a, Option<Bytes>>;
+    /// Like [`MountTxn::get`], but the key does not join the read set. The transaction's own write may be missing.
+    fn peek<'a>(&'a mut self, key: &'a str) -> BoxResult<'a, Option<Bytes>> {
+        self.get(key)
+    }
     /// Sets `key`.
     fn put(&mut self, key: &str, value: &[u8]);
     /// Deletes `key`, which may be absent.

@@ -92,6 +92,9 @@ limits! {
     /// Number of records that one step of an engine's periodic work handles.
     tick_page: usize = 100,
 
+    /// Number of members whose records the write of a group changes itself. A job handles larger changes.
+    direct_members: usize = 32,
+
     /// Number of keys that one step of deleting a prefix removes.
     delete_page: u32 = 1000,
 
@@ -187,8 +190,8 @@ pub const LIST_PAGE: usize = 1000;
 /// Size in bytes at which a page of records or of a list takes no further entry.
 pub const PAGE_BYTES: usize = 4 * 1024 * 1024;
 
-/// Number of mounts in one cluster. A transaction that adds a mount lists all of them.
-pub const MOUNTS_MAX: u32 = 1000;
+/// Number of mounts in one namespace. The commit that adds a mount checks the revisions of all of them.
+pub const MOUNTS_MAX: u32 = 10_000;
 
 /// Number of requests to other services that one request may cause.
 pub const QUESTIONS_MAX: usize = 4;
@@ -211,6 +214,9 @@ pub const GROUPS_OF_AN_ENTITY: usize = 1000;
 
 /// Number of entities or groups that one request may change.
 pub const IDENTITY_CHANGES: usize = 1000;
+
+/// Number of entities in one write of a group.
+pub const GROUP_MEMBERS: usize = 50_000;
 
 /// Time that a backend may use for requests to other services, for one request.
 pub const OUTSIDE: Duration = Duration::from_secs(60);

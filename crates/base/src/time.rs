@@ -9,22 +9,27 @@ use crate::runtime::UnixTime;
 const UTC_FORMATS: [&str; 5] =
     ["%F %T%.f UTC", "%F %T%.f +0000 UTC", "%a %b %e %T UTC %Y", "%a %F %T UTC", "%a, %d %b %Y %T GMT"];
 
+/// How Git and Ruby print a time.
+const OFFSET_FORMAT: &str = "%F %T%.f %z";
+
 /// Longest part of a text that an error repeats.
 const SHOWN_MAX: usize = 64;
 
 /// The start of a text that is no time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a time with UTC or an offset, such as 2026-03-01T10:15:00Z or 2026-03-01 11:15:00+01:00")]
+#[error("{0:?} is not a time: expected 2026-03-01T10:15:00Z or 2026-03-01 11:15:00+01:00, which have a zone")]
 pub struct TimeError(String);
 
-/// Parses a time in RFC 3339 or in one of the `UTC_FORMATS`.
+/// Parses a time in RFC 3339, in the `OFFSET_FORMAT` or in one of the `UTC_FORMATS`.
 ///
 /// # Errors
 /// If the text has another form.
 pub fn parse(text: &str) -> Result<UnixTime, TimeError> {
     let text = text.trim();
     let in_utc = || UTC_FORMATS.iter().find_map(|format| DateTime::strptime(format, text).ok());
-    let time = UnixTime::parse_rfc3339(text).or_else(|| UnixTime::parse_rfc3339(&format!("{}Z", in_utc()?)));
+    let with_offset = || jiff::Timestamp::strptime(OFFSET_FORMAT, text).ok().map(|time| time.to_string());
+    let time = UnixTime::parse_rfc3339(text)
+        .or_else(|| UnixTime::parse_rfc3339(&with_offset().or_else(|| Some(format!("{}Z", in_utc()?)))?));
     time.ok_or_else(|| TimeError(text.chars().take(SHOWN_MAX).collect()))
 }
 
@@ -47,6 +52,7 @@ mod tests {
             "2026-03-01T10:15:00Z",
             " 2026-03-01 11:15:00+01:00\n",
             "2026-03-01 10:15:00 UTC",
+            "2026-03-01 11:15:00 +0100",
             "2026-03-01 10:15:00.000 +0000 UTC",
             "Sun 2026-03-01 10:15:00 UTC",
             "Sun Mar  1 10:15:00 UTC 2026",

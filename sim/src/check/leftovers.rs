@@ -135,6 +135,9 @@ fn owner_key(key: &[u8]) -> Option<Vec<u8>> {
     if is(Kind::TokenChild) {
         return token::keys::parse_child(key).map(|child| token::keys::token(&child).to_vec());
     }
+    if is(Kind::TokenPath) {
+        return token_store::path_index::parse_key(key).map(|hash| token::keys::token(&hash).to_vec());
+    }
     if is(Kind::TokenExpiry) {
         return token_store::queues::parse_expiry(key).map(|(_, hash)| token::keys::token(&hash).to_vec());
     }

@@ -40,6 +40,7 @@ pub fn draw_limits(seed: u64, node: &str) -> &'static Limits {
         orphans: few(usual.orphans as usize) as u32,
         tidy_page: few(usual.tidy_page),
         tick_page: few(usual.tick_page),
+        direct_members: usual.direct_members.min(few(usual.direct_members) / 2),
         delete_page: few(usual.delete_page as usize) as u32,
         upgrade_page_keys: few(usual.upgrade_page_keys),
         upgrade_page_bytes: bytes(usual.upgrade_page_bytes),

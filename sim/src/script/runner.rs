@@ -63,6 +63,7 @@ static SMALL_PAGES: Limits = Limits {
     orphans: 2,
     tidy_page: 3,
     tick_page: 2,
+    direct_members: 1,
     delete_page: 3,
     upgrade_page_keys: 2,
     job_pause: JOB_PAUSE,

@@ -261,6 +261,18 @@ pub(super) const OPERATOR: &[CommandHelp] = &[
         ],
     ),
     help_entry(
+        "operator upgrade-check",
+        "Lists the objects of a running server of the previous release that this release treats more strictly, each with the \
+         step that keeps it working. It changes nothing. Run it with the new program, before the upgrade.",
+        &[("Before an upgrade", "operator upgrade-check")],
+    ),
+    help_entry(
+        "operator validate-config",
+        "Checks that configuration files can be read and have valid settings. It does not look at the machine, so it also works in \
+         CI. `operator diagnose` checks the machine too.",
+        &[("Check a file", "operator validate-config -config=/etc/vault.d/vault.hcl")],
+    ),
+    help_entry(
         "operator generate-root",
         "Generates a root token from a threshold of unseal or recovery keys. One operator starts the attempt and \
          keeps the one-time password (OTP). Each key holder enters a key with the attempt's nonce. The last one gets \

@@ -2,6 +2,7 @@
 
 mod drivers;
 mod revocation;
+mod rotation;
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};

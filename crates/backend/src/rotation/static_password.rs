@@ -10,8 +10,7 @@ use super::finish_rotation;
 use super::timing::{RotationTiming, unless_future};
 use crate::intent::{build_deletion, build_record_write};
 use crate::logical::{Error, Result};
-use crate::{Call, ExternalContext, ExternalResult, RecordWrite, json};
-use holdfast_base::runtime::failpoint::mark_if;
+use crate::{Bytes, Call, ExternalContext, ExternalResult, RecordWrite, json, timetable};
 use holdfast_base::runtime::{TaskLock, UnixTime};
 
 pub const STATIC_ROLES: &str = "static-roles/";
@@ -98,6 +97,12 @@ impl StaticPassword {
 
     pub fn time_until_rotation(&self, timing: &RotationTiming, now: UnixTime) -> Duration {
         timing.time_until_rotation(self.period_start(timing), now)
+    }
+
+    /// Returns the time of the next automatic rotation; `None` while one is under way.
+    fn due_time(&self, timing: &RotationTiming, now: UnixTime) -> Option<UnixTime> {
+        let time = timing.due_time(self.period_start(timing), now).max(unless_future(self.rests_until, now));
+        self.next.is_none().then_some(time)
     }
 
     fn rotated_to<R: StaticAccount>(self, password: String, now: UnixTime) -> StaticPassword {
@@ -193,40 +198,33 @@ pub fn static_password_key(name: &str) -> String {
     format!("{STATIC_PASSWORDS}{name}")
 }
 
-/// Starts the rotation of all static roles whose passwords are due.
+/// Starts the rotation of a page of the static roles whose passwords are due.
 pub async fn begin_due_rotations<R: StaticAccount>(mut call: Call<'_>) -> Result<Vec<StaticRotation>> {
-    let (mut due, mut after) = (Vec::new(), String::new());
-    loop {
-        let names = call.txn.scan(STATIC_ROLES, &after, call.limits.list_page).await?;
-        let Some(last) = names.last().cloned() else { return Ok(due) };
-        for name in names {
-            let role: Option<R> = json::get(call.txn, &static_role_key(&name)).await?;
-            let held: Option<StaticPassword> = json::get(call.txn, &static_password_key(&name)).await?;
-            let (Some(role), Some(held)) = (role, held) else { continue };
-            let is_old = unless_future(held.rests_until, call.now) <= call.now
-                && role.timing().is_rotation_due(held.period_start(role.timing()), call.now);
-            if held.next.is_some() || !is_old {
-                continue;
-            }
-            match StaticRotation::begin(&mut call, &name, &role, false).await {
-                Ok(intent) => due.push(intent),
-                // The role's connection or password policy is missing. The other roles do not depend on it.
-                Err(error @ Error::Invalid(_)) => {
-                    tracing::warn!(
-                        role = name,
-                        %error,
-                        "could not change the password of a static role, will retry"
-                    );
-                    json::put(call.txn, &static_password_key(&name), &held.after_failure(call.now));
-                }
-                Err(error) => return Err(error),
-            }
-            if mark_if("static-roles-second-page", due.len() == call.limits.intents_page) {
-                return Ok(due);
-            }
+    let (now, page, mut due) = (call.now, call.limits.intents_page, Vec::new());
+    let due_time = |records: &[Option<Bytes>; 2]| {
+        let [Some(role), Some(held)] = records else { return Ok(None) };
+        let (role, held): (R, StaticPassword) =
+            (json::decode(STATIC_ROLES, role)?, json::decode(STATIC_PASSWORDS, held)?);
+        Ok(held.due_time(role.timing(), now))
+    };
+    for name in timetable::find_due(&mut call, [STATIC_ROLES, STATIC_PASSWORDS], page, due_time).await? {
+        let role: Option<R> = json::get(call.txn, &static_role_key(&name)).await?;
+        let held: Option<StaticPassword> = json::get(call.txn, &static_password_key(&name)).await?;
+        let (Some(role), Some(held)) = (role, held) else { continue };
+        if held.due_time(role.timing(), now).is_none_or(|time| time > now) {
+            continue;
         }
-        after = last;
+        match StaticRotation::begin(&mut call, &name, &role, false).await {
+            Ok(intent) => due.push(intent),
+            // The role's connection or password policy is missing. The other roles do not depend on it.
+            Err(error @ Error::Invalid(_)) => {
+                tracing::warn!(mount = call.mount, role = name, %error, "could not change the password of a static role, will retry");
+                json::put(call.txn, &static_password_key(&name), &held.after_failure(now));
+            }
+            Err(error) => return Err(error),
+        }
     }
+    Ok(due)
 }
 
 pub async fn is_idle(call: Call<'_>) -> Result<bool> {

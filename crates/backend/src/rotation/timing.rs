@@ -40,13 +40,19 @@ pub struct RotationTiming {
 impl RotationTiming {
     /// Returns whether a password that was last changed at `rotated` is due for a rotation.
     pub fn is_rotation_due(&self, rotated: UnixTime, now: UnixTime) -> bool {
+        self.due_time(rotated, now) <= now
+    }
+
+    /// Returns the time since which a rotation is due, or else a later one before which none is.
+    pub fn due_time(&self, rotated: UnixTime, now: UnixTime) -> UnixTime {
         let rotated = unless_future(rotated, now);
         if self.schedule.is_empty() {
-            return rotated.plus(self.period) <= now;
+            return rotated.plus(self.period);
         }
         let window = i64::try_from(self.window.as_nanos()).unwrap_or(i64::MAX);
         let since = if window == 0 { rotated } else { rotated.max(UnixTime(now.0.saturating_sub(window))) };
-        Schedule::parse(&self.schedule).is_ok_and(|schedule| schedule.next_time(since, now).is_some())
+        let horizon = now.plus(SCHEDULE_AHEAD);
+        Schedule::parse(&self.schedule).ok().and_then(|schedule| schedule.next_time(since, horizon)).unwrap_or(horizon)
     }
 
     /// Returns the time until the next rotation.

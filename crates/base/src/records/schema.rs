@@ -66,6 +66,8 @@ pub enum Kind {
     LeaseRetry = 0x4d,
     /// Encrypted: token to the leases that end with it.
     LeaseOfToken = 0x4e,
+    /// Encrypted: tokens by namespace and the hashed parts of their paths.
+    TokenPath = 0x4f,
     /// Encrypted: settings that clients change at run time for the whole cluster, by name.
     Setting = 0x50,
     /// Encrypted: entities by id.
@@ -150,6 +152,16 @@ pub fn seal_keys() -> [Bytes; 4] {
 /// Under `Kind::Pending`: prefix of the marks of unfinished removals of members.
 pub const REMOVALS: &[u8] = b"removal/";
 
+/// Under `Kind::GroupMember`: prefix of the changes of members that a job has yet to store in the entities.
+pub const PENDING_MEMBERS: &str = "~pending/";
+
+/// Returns whether a record does not count for `max_entry_size`. The operator sets that limit for the users' data, and a
+/// change of 50,000 members must be one commit.
+pub fn is_exempt_from_entry_size(stored: &[u8]) -> bool {
+    let (_, key) = super::namespace::split_namespace(stored);
+    key.strip_prefix(&[Kind::GroupMember as u8]).is_some_and(|rest| rest.starts_with(PENDING_MEMBERS.as_bytes()))
+}
+
 /// Under `Kind::Setting`: the configuration of autopilot.
 pub const AUTOPILOT: &str = "autopilot";
 
@@ -199,6 +211,11 @@ pub fn mount_prefix(namespace: u32, mount: &[u8; 16]) -> Vec<u8> {
     key
 }
 
+/// Returns the UUID of the mount and the engine's own path in a key of [`Kind::Data`].
+pub fn split_data_key(key: &[u8]) -> Option<(&[u8], &[u8])> {
+    key.strip_prefix(&[Kind::Data as u8])?.get(4..)?.split_at_checked(16)
+}
+
 /// Returns the prefix of all keys of one kind. For data, it is the prefix of one mount.
 pub fn kind_prefix(key: &[u8]) -> &[u8] {
     let length = if key.first() == Some(&(Kind::Data as u8)) { 21 } else { 1 };
@@ -235,7 +252,7 @@ pub fn format_key(key: &[u8]) -> String {
 }
 
 /// Names of the kinds for operators, and in archives ([`key_text`](super::key_text)): never change them. No name may be
-/// a folder of another. [`Kind::History`] is missing, because archives have it as `kind-0b`.
+/// a folder of another. Later kinds are missing, because earlier releases know them only as `kind-0b` and so on.
 pub const NAMES: &[(Kind, &str)] = &[
     (Kind::Init, "core/cluster"),
     (Kind::SealConfig, "core/seal-config"),

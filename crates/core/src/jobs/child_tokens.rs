@@ -94,7 +94,7 @@ impl TokenJob<'_> {
                 round.add(Err(error));
             }
             for error in &round.failures {
-                log_failure(self.core, &self.throttle, error);
+                log_failure(self.core, &self.throttle, &"ChildTokens", error);
             }
             let job_pause = self.core.runtime.limits.job_pause;
             if !is_namespace_pressed(self.core, namespace) {

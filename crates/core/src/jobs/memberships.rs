@@ -1,5 +1,5 @@
-//! Ends the memberships in the external groups of a disabled auth method. Only a login there could end them otherwise,
-//! and a member may still log in at another method.
+//! Writes changed memberships into the records of entities: large changes of a group, and the end of the external groups of a
+//! disabled auth method. Only a login there could end those otherwise, and a member may still log in at another method.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use holdfast_backend::logical::Result;
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_node::identity::{Group, store};
+use holdfast_node::identity::{Group, pending_members, store};
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::state::UnsealedKeys;
 
@@ -55,4 +55,20 @@ pub(super) async fn end_memberships(
         core.state.commit(txn).await?;
     }
     Ok(bytes > 0)
+}
+
+/// Takes one step in each namespace with [`pending_members`]. Returns whether there was one.
+pub(super) async fn store_pending_members(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    term: u64,
+    page: usize,
+) -> Result<bool> {
+    let marked = pending_members::marked_namespaces(&mut core.state.begin_in(unsealed, NamespaceId::ROOT)).await?;
+    for namespace in &marked {
+        let mut txn = core.state.begin_job(unsealed, *namespace, term);
+        pending_members::store_page(&mut txn, page).await?;
+        core.state.commit(txn).await?;
+    }
+    Ok(!marked.is_empty())
 }

@@ -16,6 +16,7 @@ pub mod mount_recovery;
 pub(crate) mod mount_transfer;
 pub(crate) mod mounts;
 pub(crate) mod namespaces;
+mod paced;
 pub(crate) mod prefix_revocation;
 pub(crate) mod revocable_leases;
 pub(crate) mod rollback;
@@ -28,20 +29,16 @@ pub(crate) mod versions;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::sync::Notify;
+use tokio::sync::watch;
 
 use crate::Core;
-use crate::jobs::aliases::migrate_aliases;
 use crate::jobs::backlog::Queue;
 use crate::jobs::child_tokens::remove_child_tokens;
 use crate::jobs::children::run_child_tasks;
 use crate::jobs::key_rotation::rotate_if_due;
 use crate::jobs::leases::revoke_due_leases;
-use crate::jobs::mount_recovery::continue_recovery;
-use crate::jobs::mounts::{delete_disabled_mounts, run_periodic_work, upgrade_mounts};
-use crate::jobs::prefix_revocation::finish_prefix_revocations;
+use crate::jobs::paced::{PacedJob, repeat_paced_job};
 use crate::jobs::rollback::undo_unfinished_changes;
-use crate::jobs::tokens::{expire_tokens, finish_orphaning, finish_revocations, finish_tidying};
 use crate::jobs::usage::{count_usage_periodically, track_lease_counts};
 use crate::jobs::versions::record_version;
 use holdfast_backend::logical::{Error, Result};
@@ -100,9 +97,10 @@ pub(crate) async fn run_jobs(core: Core, term: u64) {
 }
 
 /// The jobs that run.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum JobScope {
-    All,
+#[derive(Clone, Copy)]
+enum JobScope<'a> {
+    /// Each round also starts the paced jobs, which listen to this channel.
+    All(&'a watch::Sender<()>),
     Members,
     /// Only the jobs that make the data of a snapshot readable.
     Rehearsal,
@@ -120,8 +118,9 @@ async fn run_all_jobs(core: &Core, term: u64) {
     if let Ok(unsealed) = core.node.require_unsealed().await {
         let _ = core.node.record_history(&unsealed, term).await;
     }
+    let rounds = watch::Sender::new(());
     let mut jobs: Vec<BoxFuture<'_, ()>> = vec![
-        Box::pin(run_rounds(core, term, JobScope::All)),
+        Box::pin(run_rounds(core, term, JobScope::All(&rounds))),
         Box::pin(revoke_due_leases(core, term)),
         Box::pin(gate::time_pauses(core, term)),
         Box::pin(undo_unfinished_changes(core, term)),
@@ -130,20 +129,23 @@ async fn run_all_jobs(core: &Core, term: u64) {
         Box::pin(count_usage_periodically(core)),
         Box::pin(track_lease_counts(core)),
     ];
+    for job in PacedJob::ALL {
+        jobs.push(Box::pin(repeat_paced_job(core, term, job, rounds.subscribe())));
+    }
     jobs.extend(core.features.iter().flat_map(|feature| feature.jobs(core, term)));
     futures_util::future::select_all(jobs).await;
 }
 
-fn log_failure(core: &Core, throttle: &LogThrottle, error: &Error) {
+fn log_failure(core: &Core, throttle: &LogThrottle, job: &dyn std::fmt::Display, error: &Error) {
     // Other errors, such as a lost leadership, are temporary and are logged elsewhere.
     let is_news = matches!(error, Error::Internal(_) | Error::EntryTooLarge);
     match is_news && throttle.allows(&core.runtime.clock, &error.to_string()) {
-        true => tracing::warn!(%error, "background job failed, will retry"),
-        false => tracing::debug!(%error, "background job failed, will retry"),
+        true => tracing::warn!(%job, %error, "background job failed, will retry"),
+        false => tracing::debug!(%job, %error, "background job failed, will retry"),
     }
 }
 
-async fn run_rounds(core: &Core, term: u64, scope: JobScope) {
+async fn run_rounds(core: &Core, term: u64, scope: JobScope<'_>) {
     let (mut version_noted, throttle) = (false, LogThrottle::default());
     let pause = core.runtime.limits.job_pause;
     while core.node.is_active_in(term) {
@@ -153,7 +155,7 @@ async fn run_rounds(core: &Core, term: u64, scope: JobScope) {
             round.add(Err(error));
         }
         for error in &round.failures {
-            log_failure(core, &throttle, error);
+            log_failure(core, &throttle, &"Round", error);
         }
         match round {
             RoundResult { busy: true, .. } => tokio::time::sleep(SHORT_PAUSE).await,
@@ -161,49 +163,6 @@ async fn run_rounds(core: &Core, term: u64, scope: JobScope) {
             _ => drop(tokio::time::timeout(pause, core.node.work_signal.notified()).await),
         }
     }
-}
-
-/// Takes a limited number of steps of one job while it has work. Returns whether there was any. The steps take at most a
-/// fifth of the time unless a [`backlog`] presses. `step` gets the number of records to process: `page`, or less
-/// if the result does not fit into one log entry.
-async fn run_steps<F>(core: &Core, term: u64, page: usize, step: impl Fn(usize) -> F) -> Result<bool>
-where
-    F: Future<Output = Result<bool>>,
-{
-    run_paced_steps(core, term, page, 4, step).await
-}
-
-/// Like [`run_steps`]. The pause after a step is `pause_factor` times as long as the step.
-async fn run_paced_steps<F>(
-    core: &Core,
-    term: u64,
-    mut page: usize,
-    pause_factor: u32,
-    step: impl Fn(usize) -> F,
-) -> Result<bool>
-where
-    F: Future<Output = Result<bool>>,
-{
-    for taken in 0..core.runtime.limits.job_steps {
-        let began = tokio::time::Instant::now();
-        if !core.node.is_active_in(term) {
-            return Ok(taken > 0);
-        }
-        let busy = match holdfast_raft::in_scope!(std::any::type_name::<F>(), step(page)).await {
-            Err(Error::EntryTooLarge) if page > 1 => {
-                page /= 2;
-                true
-            }
-            done => done?,
-        };
-        if !busy {
-            return Ok(taken > 0);
-        }
-        // The jobs of the root take turns, so all of them hurry if one must.
-        let is_pressed = is_namespace_pressed(core, NamespaceId::ROOT);
-        pause_after_step(if is_pressed { Duration::ZERO } else { pause_factor * began.elapsed() }).await;
-    }
-    Ok(true)
 }
 
 fn is_namespace_pressed(core: &Core, namespace: NamespaceId) -> bool {
@@ -218,17 +177,17 @@ async fn pause_after_step(pause: Duration) {
     tokio::time::sleep(pause.min(STEP_PAUSE_MAX)).await;
 }
 
-/// Takes some steps of each job. The other jobs run even if one fails.
+/// Runs the short jobs, and starts the paced ones. The other jobs run even if one fails.
 async fn run_round(
     core: &Core,
     term: u64,
-    scope: JobScope,
+    scope: JobScope<'_>,
     version_noted: &mut bool,
     round: &mut RoundResult,
 ) -> Result<()> {
     let _keys_stay = match scope {
         JobScope::Members => Some(core.replication.keys_stay.lock().await),
-        JobScope::All | JobScope::Rehearsal => None,
+        JobScope::All(_) | JobScope::Rehearsal => None,
     };
     let unsealed = core.node.require_unsealed().await?;
     core.state.linearize().await?;
@@ -237,70 +196,20 @@ async fn run_round(
         *version_noted = true;
     }
     let unsealed = &unsealed;
-    if scope == JobScope::Members {
+    if let JobScope::Members = scope {
         run_membership_jobs(core, unsealed, term, round).await;
         return Ok(());
     }
     round.add(core.node.record_history(unsealed, term).await.map(|()| false));
     round.add(core.limits.sync_lockouts(unsealed, term).await.map(|()| false));
-    if scope == JobScope::Rehearsal {
-        round.add(run_steps(core, term, 1, |_| upgrade_mounts(core, unsealed, term)).await);
+    let JobScope::All(rounds) = scope else {
+        round.add(PacedJob::UpgradeMounts.run(core, unsealed, term).await);
         return Ok(());
-    }
-    let finished = Notify::new();
-    let paced: BoxFuture<'_, ()> = Box::pin(async {
-        run_paced_jobs(core, unsealed, term, round).await;
-        finished.notify_one();
-    });
-    let urgent: BoxFuture<'_, ()> = Box::pin(repeat_urgent_jobs(core, term, &finished));
-    futures_util::future::join(paced, urgent).await;
+    };
+    rounds.send_replace(());
     run_membership_jobs(core, unsealed, term, round).await;
     round.add(rotate_if_due(core, unsealed, term).await.map(|()| false));
     Ok(())
-}
-
-/// Repeats the jobs that cannot wait for the paced ones, which take minutes on slow disks. For example, a cluster that
-/// restarts before it has recorded its copy obeys that copy.
-async fn repeat_urgent_jobs(core: &Core, term: u64, finished: &Notify) {
-    while tokio::time::timeout(core.runtime.limits.job_pause, finished.notified()).await.is_err() {
-        if !core.node.is_active_in(term) || core.state.linearize().await.is_err() {
-            continue;
-        }
-        let Ok(unsealed) = core.node.require_unsealed().await else { continue };
-        // Each round also runs these jobs itself, and logs their lasting failures.
-        let mut ignored = RoundResult::default();
-        ignored.add(core.limits.sync_lockouts(&unsealed, term).await.map(|()| false));
-        run_membership_jobs(core, &unsealed, term, &mut ignored).await;
-    }
-}
-
-async fn run_paced_jobs(core: &Core, unsealed: &UnsealedKeys, term: u64, round: &mut RoundResult) {
-    let (limits, root) = (core.runtime.limits, NamespaceId::ROOT);
-    round.add(run_steps(core, term, limits.revoke_page, |page| expire_tokens(core, unsealed, root, term, page)).await);
-    round.add(
-        run_steps(core, term, limits.children_page, |page| finish_revocations(core, unsealed, root, term, page)).await,
-    );
-    round.add(
-        run_steps(core, term, limits.revoke_page, |page| finish_orphaning(core, unsealed, root, term, page)).await,
-    );
-    round.add(run_steps(core, term, limits.tidy_page, |page| finish_tidying(core, unsealed, term, page)).await);
-    round.add(
-        run_steps(core, term, limits.revoke_page, |page| finish_prefix_revocations(core, unsealed, term, page)).await,
-    );
-    // Clients are waiting for this mount, so its copy gets half of the time.
-    round.add(
-        run_paced_steps(core, term, limits.scan_page, 1, |page| continue_recovery(core, unsealed, term, page)).await,
-    );
-    round.add(run_steps(core, term, 1, |_| delete_disabled_mounts(core, unsealed, term)).await);
-    round.add(
-        run_steps(core, term, limits.revoke_page, |page| {
-            core.access.remove_expired_policies(unsealed, (term, core.deletion_time()), page)
-        })
-        .await,
-    );
-    round.add(run_steps(core, term, 1, |_| run_periodic_work(core, unsealed, term)).await);
-    round.add(run_steps(core, term, 1, |_| upgrade_mounts(core, unsealed, term)).await);
-    round.add(run_steps(core, term, limits.tick_page, |page| migrate_aliases(core, unsealed, term, page)).await);
 }
 
 async fn run_membership_jobs(core: &Core, unsealed: &UnsealedKeys, term: u64, round: &mut RoundResult) {

@@ -68,10 +68,10 @@ fn mark_key() -> Bytes {
 
 /// Checks that a mount can be added at `path`. The mount table joins the read set.
 pub(crate) async fn check_room(core: &Core, txn: &mut BarrierTxn, path: &str) -> Result<()> {
-    let (router, mounts) = core.mounts.table_in_txn(txn).await?;
+    let router = core.mounts.table_in_txn(txn).await?;
     router.check_free(path)?;
     check_no_namespace(txn, path).await?;
-    if mounts >= MOUNTS_MAX as usize {
+    if router.count() >= MOUNTS_MAX as usize {
         return Err(Error::invalid(format!("there are already {MOUNTS_MAX} mounts, which is the maximum")));
     }
     Ok(())

@@ -5,6 +5,7 @@
 //! by page, and each commit deletes them at their old place. So the objects that are left there are the remaining work,
 //! also for the next active node. The last commit removes the mark.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,9 +19,10 @@ use crate::jobs::mount_transfer;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::{Description, MountCache};
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::records::schema;
+use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
+use holdfast_base::telemetry::Metric;
 use holdfast_kv::{kv1, kv2};
 use holdfast_node::lease::MountId;
 use holdfast_node::mounts::intents::{StoredIntent, encode};
@@ -30,6 +32,12 @@ use holdfast_node::namespace;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::state::views::VersionedRecord;
 use holdfast_raft::barrier::BarrierTxn;
+
+/// Pages of intents that the periodic work of a mount starts ahead of their results.
+const WAITING_PAGES: usize = 32;
+
+/// Periodic work that has been due for longer is reported.
+const LATE: Duration = Duration::from_secs(60);
 
 /// Moves a page of objects in each mount of the root that is being upgraded. Returns whether there was such a mount.
 pub(crate) async fn upgrade_mounts(core: &Core, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
@@ -92,7 +100,7 @@ fn begin_upgrade(core: &Core, unsealed: &UnsealedKeys, term: u64, mount: &Versio
 pub(crate) async fn run_periodic_work(core: &Core, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
     let router = core.mounts.table_of(unsealed, NamespaceId::ROOT).await?;
     let now = core.runtime.clock.boot();
-    let (mut busy, mut failure, rotates) = (false, None, admits_rotation(core).await?);
+    let (mut busy, rotates, memory) = (false, admits_rotation(core).await?, &core.mounts.memory);
     for found in router.all(MountClass::Secret).chain(router.all(MountClass::Auth)) {
         let mount = &found.record;
         let backend = core.mounts.describe(mount);
@@ -100,20 +108,23 @@ pub(crate) async fn run_periodic_work(core: &Core, unsealed: &UnsealedKeys, term
             || mount.upgrading
             // The work stays due, so that it begins as soon as the pause ends.
             || backend.rotates_by_schedule && !rotates
-            || !core.mounts.memory.is_tick_due(&mount.uuid, backend.tick_every, now)
+            || !memory.begin_tick(mount.uuid, backend.tick_every, now)
         {
             continue;
         }
         let mut txn = core.state.begin_job(unsealed, NamespaceId::new(mount.namespace), term);
         txn.expect_revision(&mount.key(), found.revision);
-        match tick(core, unsealed, txn, mount, &backend).await {
-            Ok(true) => busy = true,
-            Ok(false) => core.mounts.memory.record_tick(mount.uuid, now),
+        let next = match tick_unless_idle(core, unsealed, txn, mount, &backend).await {
+            Ok(None) => Duration::MAX,
+            Ok(Some(pause)) => now + pause,
+            Err(Error::Conflict) => now,
             // A failure does not stop the work of other mounts.
-            Err(error) => failure = Some(error),
-        }
+            Err(_) => now + core.runtime.limits.job_pause,
+        };
+        memory.set_next_tick(&mount.uuid, next);
+        busy |= next == now;
     }
-    failure.map_or(Ok(busy), Err)
+    Ok(busy)
 }
 
 /// Takes one step of the periodic work of a child's mount. Returns the pause before the next step, or `None` if there is no
@@ -128,21 +139,55 @@ pub(super) async fn tick_child_mount(
     let mut txn = core.state.begin_job(unsealed, namespace, term);
     let mount = read_mount(&mut txn, uuid).await?.filter(|mount| !mount.disabling && !mount.upgrading);
     let Some(mount) = mount else { return Ok(None) };
-    let backend = core.mounts.describe(&mount);
-    let Some(periodic) = backend.periodic else { return Ok(None) };
-    // An idle mount gets no memory.
-    let (request, kept) = (Request::internal(&mount.path), MountCache::default());
-    let mut reads = core.state.begin_in(unsealed, namespace);
-    let mut view = MountView::new(&mut reads, mount.namespace, uuid);
-    if periodic.is_idle(core.mounts.call_context(&request, &mount, "", &mut view, &kept)).await? {
-        core.backlogs.remove(Queue::Mount(namespace, *uuid));
-        return Ok(None);
-    }
-    let more = tick(core, unsealed, txn, &mount, &backend).await?;
-    Ok(Some(if more { Duration::ZERO } else { backend.tick_every }))
+    tick_unless_idle(core, unsealed, txn, &mount, &core.mounts.describe(&mount)).await
 }
 
-/// Returns whether the next step should follow immediately. `txn` has the mount in its read set.
+/// Returns the pause before the next step, or `None` if there is no work until the mount's data is written. `txn` has the
+/// mount in its read set.
+async fn tick_unless_idle(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    txn: BarrierTxn,
+    mount: &Mount,
+    backend: &Description<'_>,
+) -> Result<Option<Duration>> {
+    let Some(periodic) = backend.periodic else { return Ok(None) };
+    let step = async {
+        // An idle mount gets no memory.
+        let (request, kept) = (Request::internal(&mount.path), MountCache::default());
+        let mut reads = core.state.begin_in(unsealed, txn.namespace());
+        let mut view = MountView::new(&mut reads, mount.namespace, &mount.uuid);
+        if periodic.is_idle(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await? {
+            core.backlogs.remove(Queue::Mount(txn.namespace(), mount.uuid));
+            return Ok(None);
+        }
+        let more = tick(core, unsealed, txn, mount, backend).await?;
+        Ok(Some(if more { Duration::ZERO } else { backend.tick_every }))
+    };
+    let done = step.await;
+    if let Err(error @ (Error::Internal(_) | Error::Invalid(_) | Error::EntryTooLarge)) = &done {
+        report_trouble(core, unsealed, mount, "failed", error).await;
+    }
+    done
+}
+
+/// Names a mount whose periodic work has `failed` or is `behind`, in the log and in a metric.
+async fn report_trouble(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    mount: &Mount,
+    state: &str,
+    reason: &(dyn Display + Sync),
+) {
+    let namespace = core.mounts.namespaces.get(unsealed, NamespaceId::new(mount.namespace)).await.ok().flatten();
+    let path = format!("{}{}", namespace.as_ref().map_or("", |namespace| namespace.path()), mount.path);
+    core.metrics.add_with_labels(Metric::MountWorkTrouble, &[&path, state], 1);
+    if core.job_signals.mount_troubles.allows(&core.runtime.clock, &path) {
+        tracing::warn!(mount = path, state, %reason, "the periodic work of a mount is late, and goes on");
+    }
+}
+
+/// Returns whether the next step should follow immediately.
 async fn tick(
     core: &Core,
     unsealed: &UnsealedKeys,
@@ -165,6 +210,7 @@ async fn tick(
         tracing::warn!(mount = mount.path, "a DR secondary lags, so an old credential stays valid: will retry");
         return Ok(false);
     }
+    let has_intents = !due.is_empty();
     for intent in due {
         // Nobody has started this intent. It is stored as given up, so that the rollback job undoes it and thereby
         // finishes it.
@@ -172,7 +218,23 @@ async fn tick(
         txn.put_record(core.mounts.new_intent_key(&mount.uuid), &stored);
     }
     core.state.commit(txn).await?;
-    Ok(more)
+    if has_intents {
+        core.job_signals.intent_stored.notify_one();
+    }
+    let Some(overdue) = kept.timetable.overdue() else { return Ok(more) };
+    if overdue > LATE {
+        report_trouble(
+            core,
+            unsealed,
+            mount,
+            "behind",
+            &format!("work has been due for {} seconds", overdue.as_secs()),
+        )
+        .await;
+    }
+    // More intents would only wait for the service, and in no order. The result of each makes the next step due.
+    let (intents, most) = (schema::key(Kind::Intent, &mount.uuid), WAITING_PAGES * core.runtime.limits.intents_page);
+    Ok(more || core.raft.state().keys(&intents, &schema::prefix_end(&intents), most).await?.len() < most)
 }
 
 /// Takes one step for a child's mount that is disabled or being upgraded. Returns the pause before the next step.

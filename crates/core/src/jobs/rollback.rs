@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 
 use crate::Core;
+use crate::jobs::SHORT_PAUSE;
 use crate::jobs::gate::list_intents;
 use crate::jobs::scheduler::{Scheduler, tenant_of_mount};
 use holdfast_backend::logical::Error;
@@ -38,7 +39,9 @@ async fn find_due_mounts(core: &Core, term: u64, scheduler: &Scheduler<MountId>)
             }
             Err(error) => tracing::debug!(%error, "search for unfinished external changes failed, will retry"),
         }
-        tokio::time::sleep(core.runtime.limits.job_pause).await;
+        // Each search reads the keys of all intents.
+        tokio::time::sleep(SHORT_PAUSE).await;
+        let _ = tokio::time::timeout(core.runtime.limits.job_pause, core.job_signals.intent_stored.notified()).await;
     }
 }
 
@@ -73,22 +76,31 @@ fn undo_page(core: &Core, term: u64, mount: MountId) -> BoxFuture<'_, Option<Dur
     })
 }
 
-/// Undoes these changes one after the other, and stops at the first failure: the rest probably needs the same service.
+/// Undoes the first change, and then several at a time. It stops after a failure: the rest probably needs the same service.
 /// The rest is tried before the failed one is retried.
-pub(crate) async fn undo_intents(core: &Core, term: u64, keys: &[Bytes]) {
-    for key in keys {
-        let undone = async {
-            let unsealed = core.node.require_unsealed().await?;
-            core.mounts.undo_intent(&unsealed, Some(term), key, false).await
-        };
-        match undone.await {
-            Ok(()) => {}
-            Err(Error::Conflict) => mark("rollback-conflicts"),
-            Err(error) => {
-                tracing::warn!(%error, "rollback of an external change failed, will retry");
-                core.mounts.intents.record_failure(key, core.runtime.clock.boot());
-                return;
-            }
+async fn undo_intents(core: &Core, term: u64, keys: &[Bytes]) {
+    let Some((first, others)) = keys.split_at_checked(1) else { return };
+    for some in std::iter::once(first).chain(others.chunks(core.runtime.limits.leases_at_once)) {
+        if join_all(some.iter().map(|key| undo_intent(core, term, key))).await.contains(&false) {
+            return;
         }
     }
+}
+
+/// Returns false after a failure.
+async fn undo_intent(core: &Core, term: u64, key: &Bytes) -> bool {
+    let undone = async {
+        let unsealed = core.node.require_unsealed().await?;
+        core.mounts.undo_intent(&unsealed, Some(term), key, false).await
+    };
+    match undone.await {
+        Ok(()) => {}
+        Err(Error::Conflict) => mark("rollback-conflicts"),
+        Err(error) => {
+            tracing::warn!(%error, "rollback of an external change failed, will retry");
+            core.mounts.intents.record_failure(key, core.runtime.clock.boot());
+            return false;
+        }
+    }
+    true
 }

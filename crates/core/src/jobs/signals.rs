@@ -12,6 +12,7 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::sync::Mutex;
+use holdfast_base::telemetry::LogThrottle;
 use holdfast_node::lease::{MountId, keys};
 use holdfast_node::token_store::queues;
 
@@ -25,6 +26,10 @@ pub(crate) struct JobSignals {
     pub(super) children: Subscribers<BTreeSet<ChildTask>>,
     /// Wakes the job for child namespaces.
     pub(super) child_marked: Notify,
+    /// Wakes the job that carries out intents.
+    pub(super) intent_stored: Notify,
+    /// Limits the log lines about each mount's periodic work.
+    pub(super) mount_troubles: LogThrottle,
     /// For each namespace, the mark of the revoked token that had the last turn.
     pub(super) last_revocation: Mutex<BTreeMap<NamespaceId, Vec<u8>>>,
     /// For each namespace with a backlog, the expiry time that the last step has reached. Without it, each step would skip

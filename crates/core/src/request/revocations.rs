@@ -131,8 +131,11 @@ pub(crate) fn tenant_of_mark(name: &str) -> Option<TenantId> {
 pub(crate) fn fold_user_name(path: &str) -> Cow<'_, str> {
     let parts = path.strip_prefix("auth/").and_then(|rest| rest.rsplit_once("/login/"));
     parts.map_or(Cow::Borrowed(path), |(mount, user)| {
-        let words = |segment: &str| segment.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
-        format!("auth/{mount}/login/{}", user.split('/').map(words).collect::<Vec<_>>().join("/")).into()
+        format!(
+            "auth/{mount}/login/{}",
+            user.split('/').map(token_store::path_index::fold).collect::<Vec<_>>().join("/")
+        )
+        .into()
     })
 }
 

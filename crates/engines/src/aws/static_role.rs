@@ -23,7 +23,8 @@ use holdfast_backend::intent::{build_deletion, build_record_write};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::rotation::timing::unless_future;
 use holdfast_backend::{
-    Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record,
+    Bytes, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record,
+    timetable,
 };
 use holdfast_base::runtime::UnixTime;
 use holdfast_outbound::aws::AccessKeyInfo;
@@ -170,24 +171,18 @@ fn unconfirmed_key_text(key: &str) -> String {
 }
 
 pub(super) async fn begin_due_rotations(call: &mut Call<'_>) -> Result<Vec<ExternalIntent>> {
-    let (mut due, mut after) = (Vec::new(), String::new());
-    loop {
-        let page = call.txn.records(STATIC_ROLES, &after, call.limits.list_page).await?;
-        let Some((last, _)) = page.last() else { return Ok(due) };
-        after.clone_from(last);
-        for (name, bytes) in &page {
-            // Only the roles that are due join the read set.
-            if record::decode::<StaticRole>(STATIC_ROLES, bytes)?.is_due(call.now)
-                && let Some(role) = load(call.txn, name).await?.filter(|role| role.is_due(call.now))
-            {
-                let change = if role.access_key.is_empty() { Change::Delete } else { Change::Rotate };
-                due.push(begin(call, name, role, change));
-            }
-            if due.len() == call.limits.intents_page {
-                return Ok(due);
-            }
+    let (now, page, mut due) = (call.now, call.limits.intents_page, Vec::new());
+    let due_time = |[role]: &[Option<Bytes>; 1]| {
+        let role = role.as_ref().map(|role| record::decode::<StaticRole>(STATIC_ROLES, role)).transpose()?;
+        Ok(role.and_then(|role| role.due_time(now)))
+    };
+    for name in timetable::find_due(call, [STATIC_ROLES], page, due_time).await? {
+        if let Some(role) = load(call.txn, &name).await?.filter(|role| role.is_due(now)) {
+            let change = if role.access_key.is_empty() { Change::Delete } else { Change::Rotate };
+            due.push(begin(call, &name, role, change));
         }
     }
+    Ok(due)
 }
 
 fn begin(call: &mut Call<'_>, name: &str, role: StaticRole, change: Change) -> ExternalIntent {
@@ -232,9 +227,13 @@ impl StaticRole {
     }
 
     fn is_due(&self, now: UnixTime) -> bool {
-        let is_old = unless_future(self.rotated, now).plus(self.period) <= now;
-        let is_time = unless_future(self.retry_at, now) <= now && (self.access_key.is_empty() || is_old);
-        self.attempt.is_none() && is_time
+        self.due_time(now).is_some_and(|time| time <= now)
+    }
+
+    /// Returns the time of the next change; `None` while one is under way.
+    fn due_time(&self, now: UnixTime) -> Option<UnixTime> {
+        let next_key = (!self.access_key.is_empty()).then(|| unless_future(self.rotated, now).plus(self.period));
+        self.attempt.is_none().then(|| unless_future(self.retry_at, now).max(next_key.unwrap_or_default()))
     }
 
     /// Returns the last key of a deleted role, if IAM has not confirmed its deletion.

@@ -170,11 +170,11 @@ impl Key {
         }
     }
 
-    /// Returns whether an automatic rotation is due.
-    pub fn is_rotation_due(&self, now: UnixTime) -> bool {
-        let age = self.versions.get(&self.latest).map(|latest| now.since(unless_future(latest.created, now)));
+    /// Returns the time of the next automatic rotation, if there is one.
+    pub fn rotation_time(&self, now: UnixTime) -> Option<UnixTime> {
         let may = !self.soft_deleted && self.imported != Some(false) && self.rotates_after > 0;
-        may && age.is_some_and(|age| age >= Duration::from_secs(self.rotates_after))
+        let latest = self.versions.get(&self.latest).filter(|_| may)?;
+        Some(unless_future(latest.created, now).plus(Duration::from_secs(self.rotates_after)))
     }
 
     /// Returns the key as the API shows it. For a derived key, `context` selects the public keys.

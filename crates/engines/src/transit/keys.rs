@@ -1,7 +1,5 @@
 //! `keys/`: creates, returns, configures, rotates, trims and deletes keys.
 
-use std::sync::Arc;
-
 use super::key::{self, Key};
 use super::key_cache;
 use super::kind::KeyKind;
@@ -9,9 +7,9 @@ use super::version::KeyVersion;
 use futures_util::future::BoxFuture;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::tools::decode_base64;
+use holdfast_backend::{Bytes, timetable};
 use holdfast_backend::{Call, fields};
 use holdfast_base::runtime::Pool;
-use holdfast_base::runtime::failpoint::mark_if;
 
 /// Returns whether the key exists. A caller who may only use keys must not create one by an encryption.
 pub(super) fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
@@ -184,32 +182,21 @@ pub(super) async fn trim(mut call: Call<'_>, name: &str) -> Result<Response> {
 /// Rotates a key that is due. Each call checks one page of keys and rotates at most one. The position is kept in
 /// memory, so a new active node starts from the first key.
 pub(super) async fn rotate_if_due(mut call: Call<'_>) -> Result<bool> {
-    let after = call.kept.get::<String>(CURSOR);
-    let after = after.as_deref().map_or("", String::as_str);
-    let names = call.txn.list(key::KEYS, after, call.limits.tick_page).await?;
-    for name in &names {
-        let Some(found) = key_cache::load(&mut call, name).await? else { continue };
-        if found.is_rotation_due(call.now) {
-            let mut key = Key::clone(&found);
-            key.add_version(generate_version(&mut call, key.kind, key.size).await?);
-            key.begin_full_nonces();
-            key.imported = None;
-            key.store(call.txn, name);
-            call.kept.put(CURSOR, Arc::new(name.clone()));
-            return Ok(true);
-        }
+    let now = call.now;
+    let due_time = |[key]: &[Option<Bytes>; 1]| {
+        Ok(key.as_ref().map(|key| Key::decode(key::KEYS, key)).transpose()?.and_then(|key| key.rotation_time(now)))
+    };
+    // A key with many versions may fill a log entry.
+    let Some(name) = timetable::find_due(&mut call, [key::KEYS], 1, due_time).await?.pop() else { return Ok(false) };
+    let found = key_cache::load(&mut call, &name).await?;
+    if let Some(found) = found.filter(|key| key.rotation_time(now).is_some_and(|time| time <= now)) {
+        let mut key = Key::clone(&found);
+        key.add_version(generate_version(&mut call, key.kind, key.size).await?);
+        key.begin_full_nonces();
+        key.imported = None;
+        key.store(call.txn, &name);
     }
-    mark_if("transit-keys-second-page", names.len() == call.limits.tick_page);
-    match names.into_iter().nth(call.limits.tick_page - 1) {
-        Some(last) => {
-            call.kept.put(CURSOR, Arc::new(last));
-            Ok(true)
-        }
-        None => {
-            call.kept.forget(CURSOR);
-            Ok(false)
-        }
-    }
+    Ok(true)
 }
 
 /// Returns true if no key has a rotation period. It does not search more than one page.
@@ -252,5 +239,3 @@ pub(super) fn parse_rotation_period(request: &Request) -> Result<Option<u64>> {
 async fn load_for_update(call: &mut Call<'_>, name: &str, missing: impl FnOnce() -> Error) -> Result<Key> {
     Ok(Key::clone(&*key_cache::load(call, name).await?.ok_or_else(missing)?))
 }
-
-const CURSOR: &str = "rotation";

@@ -18,7 +18,7 @@ pub(super) const TOKEN: &str = "token";
 const TOKEN_BYTES: usize = 4096;
 
 pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
-    let token = call.request.required_text("token")?.trim().to_string();
+    let token = call.request.required_text("token")?.to_string();
     if !(1..=TOKEN_BYTES).contains(&token.len()) || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Error::field("token", &format!("expected at most {TOKEN_BYTES} visible ASCII characters")));
     }

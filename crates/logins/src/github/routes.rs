@@ -53,6 +53,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Logs a member of the organization in.",
         fields: &[Field::new("token", FieldKind::Text, "A token of GitHub with the scope `read:org`.")
             .required_with("token is required")
+            .trimmed()
             .secret()],
         verbs: &[update("Returns a token.", serve!(login::log_in)).without_authentication()],
     },

@@ -1,9 +1,9 @@
 //! The cache of entities and groups. `resolve.rs` reads it.
 
 use crate::identity::upper_members::{self, Memberships, UpperMembers};
-use crate::identity::{Entity, Group};
+use crate::identity::{Entity, Group, pending_members};
 use crate::state::SharedState;
-use crate::state::views::{RecordMemorySize, TableView, View, measured_view};
+use crate::state::views::{RecordMemorySize, Table, TableView, View, measured_view};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::has_kind;
 use holdfast_base::records::schema::Kind;
@@ -16,6 +16,8 @@ pub struct EntityCache {
     pub(super) entities: View<Entity>,
     pub(super) groups: View<Group>,
     pub(super) upper_members: TableView<UpperMembers, Memberships>,
+    /// The marks of [`pending_members`].
+    pub(super) pending_marks: TableView<(), Table<()>>,
 }
 
 impl EntityCache {
@@ -25,7 +27,14 @@ impl EntityCache {
         let of_group = |group: &Group| RecordMemorySize { bytes: group.size_in_memory(), owner: None };
         let entities = measured_view(|key, bytes| Ok(codec::decode(key, bytes)?), of_entity, runtime.limits.view_bytes);
         let groups = measured_view(|key, bytes| Ok(codec::decode(key, bytes)?), of_group, runtime.limits.view_bytes);
-        EntityCache { runtime, state, entities, groups, upper_members: upper_members::new_cache() }
+        EntityCache {
+            runtime,
+            state,
+            entities,
+            groups,
+            upper_members: upper_members::new_cache(),
+            pending_marks: pending_members::new_cache(),
+        }
     }
 
     /// Marks the cached record at `key` as outdated; `None` marks all.
@@ -33,6 +42,9 @@ impl EntityCache {
         let is = |kind: Kind| key.is_none_or(|key| has_kind(key, kind));
         if is(Kind::GroupMember) {
             self.upper_members.mark_dirty(key);
+        }
+        if is(Kind::Pending) {
+            self.pending_marks.mark_dirty(key);
         }
         if is(Kind::Entity) {
             self.entities.mark_dirty(key);

@@ -6,6 +6,7 @@ pub mod alias;
 pub mod barred;
 pub mod cache;
 pub mod lower_groups;
+pub mod pending_members;
 pub mod record;
 pub mod resolve;
 pub mod store;

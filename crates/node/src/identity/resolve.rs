@@ -1,10 +1,11 @@
 //! Finds the entity of a login, and the policies of entities and groups.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::identity::cache::EntityCache;
 use crate::identity::twins::{self, CaseRule};
-use crate::identity::{Alias, Entity, Group, store, template};
+use crate::identity::{Alias, Entity, Group, pending_members, store, template};
 use crate::mounts::table::Mount;
 use crate::state::UnsealedKeys;
 use crate::state::views::VersionedRecord;
@@ -159,7 +160,7 @@ impl EntityCache {
     /// Returns all groups of an entity that this transaction may have created or changed.
     pub async fn groups_in_txn(&self, txn: &mut BarrierTxn, entity: &Entity) -> Result<Vec<Group>> {
         let mut direct = Vec::new();
-        for id in &entity.groups {
+        for id in &pending_members::with_present_groups(txn, entity).await?.groups {
             let group = store::group(txn, id).await?;
             direct.extend(group.filter(|group| keeps_member(group, entity)).map(|group| group.id));
         }
@@ -181,7 +182,13 @@ impl EntityCache {
         txn: &mut BarrierTxn,
         entity: &str,
     ) -> Result<Option<Identity>> {
-        let Some(found) = self.enabled_entity(unsealed, txn, entity).await? else { return Ok(None) };
+        let marks = self.pending_marks.get(self.state.replicated(), &unsealed.keyring).await?;
+        let Some(mut found) = self.enabled_entity(unsealed, txn, entity).await? else { return Ok(None) };
+        let mark = pending_members::mark_key(txn.namespace());
+        txn.expect_revision(&mark, marks.get(&mark).map_or(0, |mark| mark.revision));
+        if marks.contains_key(&mark) {
+            found.record = Arc::new(Box::pin(pending_members::apply(txn, &found.record)).await?);
+        }
         let groups =
             self.load_groups(unsealed, txn, found.record.groups.clone(), Some(&found.record), &mut None).await?;
         let of_groups = groups.iter().flat_map(|group| &group.record.policies);

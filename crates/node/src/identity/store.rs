@@ -1,5 +1,7 @@
 //! Reads and writes entities and groups within a transaction: their records and indexes.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::{Alias, Entity, Group, alias, twins};
@@ -207,6 +209,9 @@ pub async fn group_by_alias_id(txn: &mut BarrierTxn, id: &str) -> Result<Option<
 /// Replaces `old` by `new`, with all index entries. `old` is `None` for a new entity, `new` for a deleted one. The
 /// caller must have checked that no other entity has the name or the aliases.
 pub fn change_entity(txn: &mut BarrierTxn, old: Option<&Entity>, new: Option<&Entity>) {
+    if let (Some(old), Some(new)) = (old, new) {
+        return update_entity(txn, old, new);
+    }
     if let Some(old) = old {
         txn.delete(entity_name_key(&old.name));
         old.aliases.iter().for_each(|alias| unindex_alias(txn, Kind::EntityAlias, alias, &old.id));
@@ -217,6 +222,26 @@ pub fn change_entity(txn: &mut BarrierTxn, old: Option<&Entity>, new: Option<&En
     if let Some(new) = new {
         insert_entity(txn, new);
     }
+}
+
+/// Writes only the index entries that differ: an entity may have a thousand groups.
+fn update_entity(txn: &mut BarrierTxn, old: &Entity, new: &Entity) {
+    if old.name != new.name {
+        txn.delete(entity_name_key(&old.name));
+        txn.put(entity_name_key(&new.name), new.id.as_bytes());
+    }
+    if old.aliases != new.aliases {
+        old.aliases.iter().for_each(|alias| unindex_alias(txn, Kind::EntityAlias, alias, &old.id));
+        new.aliases.iter().for_each(|alias| index_alias(txn, Kind::EntityAlias, alias, &new.id));
+    }
+    let [before, after] = [old, new].map(|entity| BTreeSet::from_iter(&entity.groups));
+    before.difference(&after).for_each(|group| txn.delete(member_key(group, &old.id)));
+    after.difference(&before).for_each(|group| txn.put(member_key(group, &new.id), b""));
+    if old.merged != new.merged {
+        old.merged.iter().for_each(|merged| txn.delete(alias_id_key(merged)));
+        new.merged.iter().for_each(|merged| txn.put(alias_id_key(merged), new.id.as_bytes()));
+    }
+    txn.put(entity_key(&new.id), &codec::encode(new));
 }
 
 /// Writes a new entity with all index entries.

@@ -22,31 +22,49 @@ use holdfast_base::sync::Mutex;
 pub struct EngineMemory {
     /// Also by the namespace: a mount that moves must not keep clients with the permissions of its former one.
     caches: Mutex<BTreeMap<MountId, BTreeMap<u32, Arc<MountCache>>>>,
-    /// Time of each mount's last periodic work (boot time).
-    last_ticks: Mutex<BTreeMap<MountId, Duration>>,
+    /// Time of each mount's next periodic work (boot time). A write of its data removes the entry, so the work is due at once.
+    next_ticks: Mutex<BTreeMap<MountId, Duration>>,
 }
 
 impl EngineMemory {
     /// Deletes the engines' data in memory.
     pub fn clear(&self) {
         self.caches.lock().clear();
+        self.next_ticks.lock().clear();
     }
 
     /// Deletes the data of the mount with this UUID.
     pub(super) fn forget(&self, uuid: &[u8]) {
         self.caches.lock().remove(uuid);
-        self.last_ticks.lock().remove(uuid);
+        self.next_ticks.lock().remove(uuid);
     }
 
-    /// Returns whether the periodic work of a mount is due.
-    pub fn is_tick_due(&self, mount: &MountId, every: Duration, now: Duration) -> bool {
-        let ticked = self.last_ticks.lock();
-        ticked.get(mount).is_none_or(|last| now.saturating_sub(*last) >= every)
+    /// `key` in the data of the mount with this UUID was written or deleted.
+    pub(super) fn on_write(&self, uuid: &[u8], key: &[u8]) {
+        self.caches
+            .lock()
+            .get(uuid)
+            .into_iter()
+            .flat_map(BTreeMap::values)
+            .for_each(|kept| kept.timetable.on_write(key));
+        self.next_ticks.lock().remove(uuid);
     }
 
-    /// Records that the periodic work of a mount was done.
-    pub fn record_tick(&self, mount: MountId, now: Duration) {
-        self.last_ticks.lock().insert(mount, now);
+    /// Returns whether the periodic work of a mount is due. If so, the next one is due after `every`.
+    pub fn begin_tick(&self, mount: MountId, every: Duration, now: Duration) -> bool {
+        let mut next = self.next_ticks.lock();
+        let is_due = next.get(&mount).is_none_or(|time| *time <= now);
+        if is_due {
+            next.insert(mount, now + every);
+        }
+        is_due
+    }
+
+    /// Changes the time of a mount's next periodic work, unless its data was written since [`EngineMemory::begin_tick`].
+    pub fn set_next_tick(&self, mount: &MountId, time: Duration) {
+        if let Some(next) = self.next_ticks.lock().get_mut(mount) {
+            *next = time;
+        }
     }
 }
 
@@ -135,12 +153,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn periodic_work_of_a_mount_is_due_once_in_each_interval() {
+    fn periodic_work_is_due_once_in_each_interval_and_after_a_write() {
         let (memory, seconds) = (EngineMemory::default(), Duration::from_secs);
-        let is_due = |mount: u8, now: u64| memory.is_tick_due(&[mount; 16], seconds(60), seconds(now));
-        assert!(is_due(1, 0));
-        memory.record_tick([1; 16], seconds(10));
-        assert!(!is_due(1, 10) && !is_due(1, 69) && is_due(1, 70));
-        assert!(is_due(2, 10), "each mount has its own time");
+        let begin = |mount: u8, now: u64| memory.begin_tick([mount; 16], seconds(60), seconds(now));
+        assert_eq!([begin(1, 10), begin(1, 69), begin(2, 69), begin(1, 70)], [true, false, true, true]);
+        memory.on_write(&[1; 16], b"key");
+        [1, 2].into_iter().for_each(|mount| memory.set_next_tick(&[mount; 16], Duration::MAX));
+        assert_eq!([begin(1, 71), begin(2, 1000)], [true, false]);
     }
 }

@@ -27,7 +27,7 @@ use holdfast_backend::token::ttl::TtlBounds;
 use holdfast_backend::{Backend, Description};
 use holdfast_base::limits;
 use holdfast_base::records::namespace::{NamespaceId, split_namespace};
-use holdfast_base::records::schema::Kind;
+use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::meter::{self, Meter};
 use holdfast_base::runtime::sandbox::{Sandbox, SandboxAccounts, SandboxRules};
@@ -128,9 +128,18 @@ impl Mounts {
         self.namespaces.on_write(None);
     }
 
-    /// Reads the mount table in a transaction, and returns it with the number of mounts.
-    pub async fn table_in_txn(&self, txn: &mut BarrierTxn) -> Result<(Router, usize)> {
-        self.table.read_in_txn(txn, limits::MOUNTS_MAX).await
+    /// Returns the mount table of the transaction's namespace. The commit fails if any of its mounts has changed.
+    pub async fn table_in_txn(&self, txn: &mut BarrierTxn) -> Result<Arc<Router>> {
+        let router = self.table.get_in(self.state.replicated(), &txn.keyring(), txn.namespace()).await?;
+        // An import may have brought more mounts than the limit.
+        let limit = u32::try_from(router.count() + 1).unwrap_or(u32::MAX);
+        txn.expect_all(&[Kind::Mount as u8], limit, router.revisions());
+        Ok(router)
+    }
+
+    /// Reads the mount table of a loaded snapshot.
+    pub async fn table_in_snapshot(&self, snapshot: &mut BarrierTxn) -> Result<Router> {
+        self.table.read_in_txn(snapshot, limits::MOUNTS_MAX).await
     }
 
     /// Removes cached data of a record that has changed; `None` means all records.
@@ -138,7 +147,11 @@ impl Mounts {
         self.table.mark_dirty(key);
         self.namespaces.on_write(key);
         match key.map(|key| split_namespace(key).1).as_deref() {
-            Some(key) if key.first() != Some(&(Kind::Mount as u8)) => {}
+            Some(key) if key.first() != Some(&(Kind::Mount as u8)) => {
+                if let Some((uuid, rest)) = schema::split_data_key(key) {
+                    self.memory.on_write(uuid, rest);
+                }
+            }
             // Other mounts keep their memory, which may have work in progress, such as a fetched CRL.
             Some([_, uuid @ ..]) => {
                 self.memory.forget(uuid);

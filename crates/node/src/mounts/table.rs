@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -262,6 +262,10 @@ pub fn uuid_text(uuid: &[u8; 16]) -> String {
 /// All mounts by path.
 pub struct Router {
     by_path: BTreeMap<String, VersionedRecord<Mount>>,
+    /// By storage key, including the disabled ones.
+    by_key: Table<Mount>,
+    /// Built at its first use, because many tables are replaced before that.
+    by_accessor: OnceLock<BTreeMap<String, VersionedRecord<Mount>>>,
     /// Disabled mounts whose data is being deleted.
     pub disabling: Vec<VersionedRecord<Mount>>,
     /// OpenAPI documents for callers without a token: one with the paths of the mounts, one with generic paths. Each is
@@ -271,9 +275,18 @@ pub struct Router {
 
 impl Router {
     pub fn new(table: Table<Mount>) -> Router {
-        let (disabling, serving): (Vec<_>, Vec<_>) = table.into_values().partition(|found| found.record.disabling);
+        let (disabling, serving): (Vec<_>, Vec<_>) = table.values().cloned().partition(|found| found.record.disabling);
         let by_path = serving.into_iter().map(|found| (found.record.path.clone(), found)).collect();
-        Router { by_path, disabling, documents: Mutex::default() }
+        Router { by_path, by_key: table, by_accessor: OnceLock::new(), disabling, documents: Mutex::default() }
+    }
+
+    /// Returns the number of mounts, including those whose data is being deleted.
+    pub fn count(&self) -> usize {
+        self.by_key.len()
+    }
+
+    pub(super) fn revisions(&self) -> impl Iterator<Item = u64> {
+        self.by_key.values().map(|found| found.revision)
     }
 
     /// Returns the mount whose path is the longest prefix of `path`, and the rest of `path`. The path of a mount
@@ -301,12 +314,13 @@ impl Router {
 
     /// Returns the mount with this accessor.
     pub fn by_accessor(&self, accessor: &str) -> Option<&VersionedRecord<Mount>> {
-        self.by_path.values().find(|found| found.record.accessor == accessor).map(observe_lookup)
+        let build = || self.by_path.values().map(|found| (found.record.accessor.clone(), found.clone())).collect();
+        self.by_accessor.get_or_init(build).get(accessor).map(observe_lookup)
     }
 
     /// Returns the mount with this UUID, even if it is disabled but its data is not deleted yet.
     pub fn by_uuid(&self, uuid: &[u8; 16]) -> Option<&VersionedRecord<Mount>> {
-        self.by_path.values().chain(&self.disabling).find(|found| found.record.uuid == *uuid).map(observe_lookup)
+        self.by_key.get(&key(Kind::Mount, uuid)).map(observe_lookup)
     }
 
     /// Returns the mount at exactly this path (with its slash).
@@ -332,8 +346,9 @@ impl Router {
 
     /// Returns the path of a mount that is at `path`, above or below it.
     pub fn conflicting_path(&self, path: &str) -> Option<&str> {
-        let mut paths = self.by_path.keys().map(String::as_str);
-        paths.find(|existing| path.starts_with(existing) || existing.starts_with(path))
+        let above = path.match_indices('/').find_map(|(slash, _)| self.by_path.get_key_value(&path[..=slash]));
+        let below = || self.by_path.range::<str, _>((Bound::Included(path), Bound::Unbounded)).next();
+        above.or_else(|| below().filter(|(next, _)| next.starts_with(path))).map(|(taken, _)| taken.as_str())
     }
 }
 

@@ -103,6 +103,11 @@ impl MountTxn for MountView<'_> {
         })
     }
 
+    fn peek<'a>(&'a mut self, key: &'a str) -> BoxFuture<'a, Result<Option<Bytes>>> {
+        let key = self.key(key);
+        Box::pin(async move { Ok(self.txn.get_untracked(&key).await?) })
+    }
+
     fn put(&mut self, key: &str, value: &[u8]) {
         self.txn.put(self.key(key), value);
     }

@@ -254,7 +254,7 @@ impl<T> ViewCache<T> {
 /// Records of one kind by storage key.
 pub type Table<T> = BTreeMap<Bytes, VersionedRecord<T>>;
 
-/// A value that is built from all records of one kind, for small tables that readers need as a whole.
+/// A value that is built from all records of one kind, for tables that readers need as a whole.
 pub struct TableView<T, D> {
     /// Beginning of the table's storage keys.
     prefix: Vec<u8>,
@@ -262,15 +262,17 @@ pub struct TableView<T, D> {
     names: &'static [&'static str],
     decode: RecordDecoder<T>,
     build: fn(Table<T>) -> D,
-    cache: Mutex<TableCache<D>>,
+    cache: Mutex<TableCache<T, D>>,
     /// One request at a time loads the table of a child, whose size its tenant chooses. The others use the result.
     child_loads: SemaphoreTable<NamespaceId>,
 }
 
-struct TableCache<D> {
+struct TableCache<T, D> {
     /// Number of writes to the table.
     writes: u64,
     built: Option<Arc<D>>,
+    /// The root's records at the last load. The next one decodes only those with another revision.
+    decoded: Arc<Table<T>>,
     /// The children whose tables were not written since their last load began.
     unchanged_children: BTreeSet<NamespaceId>,
     children: WeightedCache<NamespaceId, Arc<D>>,
@@ -283,7 +285,13 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
     /// `build` creates the value for readers from all records of `kind`.
     pub fn new(kind: schema::Kind, decode: RecordDecoder<T>, build: fn(Table<T>) -> D) -> TableView<T, D> {
         let children = WeightedCache::new(CHILD_TABLES_BYTES);
-        let cache = Mutex::new(TableCache { writes: 0, built: None, unchanged_children: BTreeSet::new(), children });
+        let cache = Mutex::new(TableCache {
+            writes: 0,
+            built: None,
+            decoded: Arc::default(),
+            unchanged_children: BTreeSet::new(),
+            children,
+        });
         TableView {
             prefix: vec![kind as u8],
             names: &[""],
@@ -333,13 +341,14 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         };
         observe!(let digest = table_digest(state, &self.stored_prefixes(NamespaceId::ROOT)));
         let load = in_scope!("table", Box::pin(self.load(state, keyring, NamespaceId::ROOT)));
-        let built = Arc::new((self.build)(load.await?.0));
+        let (table, _) = load.await?;
+        let built = Arc::new((self.build)(table.clone()));
         observe!(table_built(&built, digest));
         delay(DelayPoint::View).await;
         let mut cache = self.lock();
         plant!("table-cached-after-write", let writes = cache.writes);
         if !mark_if("table-written-during-load", cache.writes != writes) {
-            cache.built = Some(Arc::clone(&built));
+            (cache.built, cache.decoded) = (Some(Arc::clone(&built)), Arc::new(table));
         }
         Ok(built)
     }
@@ -395,10 +404,8 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         self.lock().built.as_deref().map(read)
     }
 
-    /// Reads at most `limit` records in a transaction. Returns the value from them and their number. All of them are
-    /// added to the read set, so the commit fails if the table has changed. The cache cannot be used for this, since
-    /// the store can be one commit ahead of it.
-    pub async fn read_in_txn(&self, txn: &mut BarrierTxn, limit: u32) -> Result<(D, usize)> {
+    /// Returns the value from at most `limit` records of a transaction, which may belong to another state.
+    pub async fn read_in_txn(&self, txn: &mut BarrierTxn, limit: u32) -> Result<D> {
         let mut table = Table::new();
         for (key, revision, plain) in txn.scan(&self.prefix, &schema::prefix_end(&self.prefix), limit).await? {
             if self.has_key(&key) {
@@ -406,20 +413,22 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
                 table.insert(key, found);
             }
         }
-        let records = table.len();
-        Ok(((self.build)(table), records))
+        Ok((self.build)(table))
     }
 
     /// Returns the records and their approximate size in memory, in bytes.
     async fn load(&self, state: &State, keyring: &Keyring, namespace: NamespaceId) -> Result<(Table<T>, usize)> {
         let mut bytes = RECORD_ALLOWANCE;
-        let mut table = Table::new();
+        let (mut table, decoded) = (Table::new(), Arc::clone(&self.lock().decoded));
         for prefix in self.stored_prefixes(namespace) {
             let mut pages = state.pages(&prefix);
             while let Some(page) = pages.records().await? {
                 meter::charge(page.iter().map(|(_, stored)| stored.value.len()).sum()).await;
                 for (key, stored) in page {
-                    let found = decode_record(self.decode, &key, stored.revision, &keyring.open(&key, &stored.value)?)?;
+                    let found = match decoded.get(&key).filter(|known| known.revision == stored.revision) {
+                        Some(known) => known.clone(),
+                        None => decode_record(self.decode, &key, stored.revision, &keyring.open(&key, &stored.value)?)?,
+                    };
                     let usual = stored.value.len().min(USUAL_RECORD_BYTES);
                     bytes += RECORD_ALLOWANCE + usual + DECODED_FACTOR * (stored.value.len() - usual);
                     table.insert(namespace.local_key(key), found);
@@ -436,6 +445,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
             cache.writes += 1;
             cache.built = None;
             if key.is_none() {
+                cache.decoded = Arc::default();
                 cache.unchanged_children.clear();
                 cache.children.clear();
             }
@@ -448,7 +458,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, TableCache<D>> {
+    fn lock(&self) -> MutexGuard<'_, TableCache<T, D>> {
         #[cfg(test)]
         holdfast_raft::testing::threads::switch_point();
         self.cache.lock()

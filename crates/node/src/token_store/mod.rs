@@ -2,6 +2,7 @@
 
 pub mod batch;
 pub mod imported;
+pub mod path_index;
 pub mod queues;
 
 use crate::record_writer::RecordWriter;
@@ -19,6 +20,7 @@ pub fn create(txn: &mut impl RecordWriter, salt: &Salt, hash: &Hash, entry: &Ent
         txn.put(key, b"");
     }
     txn.put(keys::accessor(&salt.hash(&entry.accessor)), hash);
+    txn.put(path_index::key(salt, hash, entry), b"");
     if let Some(parent) = &entry.parent {
         txn.put(keys::child(parent, hash), b"");
     }
@@ -176,6 +178,7 @@ pub fn remove_record(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, entry: &Ent
         txn.delete(key);
     }
     txn.delete(keys::accessor(&salt.hash(&entry.accessor)));
+    txn.delete(path_index::key(salt, hash, entry));
     if let Some(expires) = entry.expires {
         txn.delete(queue_key(entry, keys::expiry(expires, hash)));
     }

@@ -207,6 +207,9 @@ pub(crate) fn first_records(node: &Node, made: &seal::InitResult) -> (BarrierTxn
     let root_token = token::id::new_service_id(entropy);
     let entry = root_token_entry(token::id::new_accessor(entropy), now);
     token_store::create(&mut txn, &salt, &salt.hash(&root_token), &entry);
+    if version.0 >= token_store::path_index::CLUSTER_VERSION {
+        token_store::path_index::mark_complete(&mut txn);
+    }
     (txn, root_token)
 }
 

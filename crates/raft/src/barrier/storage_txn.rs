@@ -205,7 +205,7 @@ impl Txn {
         self.expect_range(prefix, &schema::prefix_end(prefix), 1, 0, 0);
     }
 
-    fn expect_range(&mut self, from: &[u8], to: &[u8], limit: u32, count: usize, revision: u64) {
+    pub(super) fn expect_range(&mut self, from: &[u8], to: &[u8], limit: u32, count: usize, revision: u64) {
         let (from, to) = (Bytes::copy_from_slice(from), Bytes::copy_from_slice(to));
         self.ranges.push(RangeCheck { from, to, limit, count: count as u32, revision });
     }

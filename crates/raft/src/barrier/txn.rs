@@ -170,6 +170,24 @@ impl BarrierTxn {
         value
     }
 
+    /// Returns the plain value of `key`, without this transaction's own write. It does not become part of the read set.
+    ///
+    /// # Errors
+    /// Like [`BarrierTxn::get`].
+    pub async fn get_untracked(&mut self, key: &[u8]) -> Result<Option<Bytes>, BarrierError> {
+        let key = &*self.namespace.stored_key(key);
+        let Some(found) = self.txn.state().get(key).await? else { return Ok(None) };
+        self.charge((found.value.len(), found.value.len())).await?;
+        Ok(Some(Bytes::from_owner(self.keyring.open(key, &found.value)?)))
+    }
+
+    /// Adds the records below `prefix` to the read set, given their revisions from a view.
+    pub fn expect_all(&mut self, prefix: &[u8], limit: u32, revisions: impl Iterator<Item = u64>) {
+        let (count, latest) = revisions.fold((0, 0), |(count, latest), revision| (count + 1, revision.max(latest)));
+        let prefix = self.namespace.stored_key(prefix);
+        self.txn.expect_range(&prefix, &schema::prefix_end(&prefix), limit, count, latest);
+    }
+
     /// Reads many keys at once, for later calls of [`BarrierTxn::get`].
     ///
     /// # Errors

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use openraft::errors::{ClientWriteError, RaftError};
 
+use crate::command::Write;
 use crate::command::{ApplyResult, Command, CommandBody};
 use crate::conditions::NodeCondition;
 use holdfast_base::limits;
+use holdfast_base::records::schema;
 use holdfast_base::runtime::delay::{DelayPoint, delay};
 
 use crate::{ProposeError, Raft};
@@ -42,8 +44,7 @@ impl Raft {
         deadline: Duration,
     ) -> Result<ApplyResult, ProposeError> {
         let bytes = body.encoded_size();
-        // A secondary must take every entry of its primary, whatever its own limit is.
-        if bytes > self.0.options.entry_bytes_max && !matches!(body, CommandBody::Follow(_) | CommandBody::Adopt(_)) {
+        if bytes > self.0.options.entry_bytes_max && !self.admits_large(&body, bytes) {
             return Err(ProposeError::TooLarge { bytes });
         }
         // Seals and unseals may use the last space: an emergency seal must reach every node, and operators must be
@@ -75,6 +76,21 @@ impl Raft {
         crate::observe!(let written = answered(self, tag, written));
         delay(DelayPoint::Proposal).await;
         written
+    }
+
+    fn admits_large(&self, body: &CommandBody, bytes: usize) -> bool {
+        match body {
+            // A secondary must take every entry of its primary, whatever its own limit is.
+            CommandBody::Follow(_) | CommandBody::Adopt(_) => true,
+            CommandBody::Batch(batch) => {
+                let exempt = batch.writes.iter().map(|write| match write {
+                    Write::Put { key, value } if schema::is_exempt_from_entry_size(key) => key.len() + value.len(),
+                    _ => 0,
+                });
+                bytes <= limits::ENTRY_BYTES_CEILING.min(self.0.options.entry_bytes_max + exempt.sum::<usize>())
+            }
+            _ => false,
+        }
     }
 
     /// Appends one entry and waits until this node has applied it. Returns the result of each command in it.

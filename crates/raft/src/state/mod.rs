@@ -80,6 +80,11 @@ impl State {
         self.read(move |engine| engine.get(&key)).await
     }
 
+    /// Returns for each key whether it has a value. Takes memory for one value at a time.
+    pub async fn have_keys(&self, keys: Vec<Bytes>) -> io::Result<Vec<bool>> {
+        self.read(move |engine| keys.iter().map(|key| Ok(engine.get(key)?.is_some())).collect()).await
+    }
+
     /// Returns the values of several keys, read together.
     pub async fn get_all(&self, keys: Vec<Bytes>) -> io::Result<Vec<Option<VersionedValue>>> {
         observe!(read_keys(self, &keys));

@@ -103,6 +103,7 @@ async fn only_marked_writes_reset_other_fields() {
             field.kind == FieldKind::Flag
                 && field.prominence != Prominence::Deprecated
                 && samples.get(field.name).is_none()
+                && !super::partial_updates::restricts(field)
         };
         for field in place.fields().filter(is_tried) {
             let write_and_read = async |body: &Value| {

@@ -8,8 +8,9 @@ use super::defaults::is_stored;
 use super::{NAME, Server, assert_none, list_mounted_endpoints, usual};
 
 /// Even a write that replaces the configuration of an auth method keeps these, because their loss would admit more callers.
-fn restricts(field: &Field) -> bool {
-    field.name.starts_with("bound_") || ["jwt_supported_algs", "pem_keys"].contains(&field.name)
+pub(super) fn restricts(field: &Field) -> bool {
+    field.name.starts_with("bound_")
+        || ["jwt_supported_algs", "pem_keys", "disable_iss_validation"].contains(&field.name)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -190,11 +190,21 @@ The test also sends all requests to Vault 2.0.1. Where Vault and OpenBao differ,
 - Rules on parameters also judge other spellings of a value, each element behind an allowed pattern, and older names of a field. An
   empty list in `denied_parameters` holds beside another block with values. A number in a rule matches that number; in Vault it matches nothing.
 - `null` for a text, a number or a flag counts as not given, also for `required_parameters`. Vault reads it as empty, 0 or false; here
-  only the patch of a PKI role does, and an `allow_...` flag that is on by default.
+  it does that only in the patch of a PKI role, and where it takes a grant back, as in `allow_...` or `default_role`.
 - `pki/root/generate/existing` ignores `key_type`, which Vault refuses. `ssh/issue` creates RSA keys of 2048 bits unless `key_bits` is set.
 - Vault ignores the query of a write, and the body of other requests. Here a write refuses its fields in the query, and an option such as
   `dry_run`, `cas` or `version` is [obeyed or refused](users/clients.md#put-a-field-into-the-query-or-the-body) in both places.
 - A rule is refused if it has a single value twice in JSON, or a label at a block of parameters.
+- Access ends where Vault keeps it: deleting a userpass user ends its tokens, and the person of a deleted, disabled entity stays locked out.
+  A credential's id with blank space around it means that credential. A lease stays until the service confirms the end of its account.
+- A move, a rename, a merge or an upgrade is refused if it would [lift a restriction](security/revocation.md#changes-that-lift-a-restriction).
+- A new connection to a database or a directory on another host verifies TLS, unless its settings say otherwise. MySQL needs `PROCESS`.
+- With discovery, a JWT must name the discovered issuer. A write of the configuration of JWT or Kubernetes auth keeps the restrictions that it
+  does not name. Seven days after the end of its last CRL, a CA's certificates do not log in.
+- A PKI role's `max_ttl` caps `not_after`, and ACME needs `default_directory_policy`. A static role of AWS needs a user with one active key.
+- Transit refuses `associated_data` and `key_version` beside a batch, and a version below `min_decryption_version` does not encrypt or sign.
+- The command line refuses a value that is not UTF-8, and a folder in `-mount`. The agent writes files with 0640, obeys the umask, and keeps the
+  old file if a template prints an absent key.
 ";
 
 const GENERATED: [(Output, &str); 6] = [

@@ -18,7 +18,7 @@ use holdfast_backend::policy::name::normalize_list;
 use holdfast_base::limits;
 use holdfast_base::records::schema::Kind;
 use holdfast_node::identity::resolve::unique_entity_name;
-use holdfast_node::identity::{Alias, Entity, barred, check_metadata, store, twins};
+use holdfast_node::identity::{Alias, Entity, barred, check_metadata, pending_members, store, twins};
 
 /// Returns the entity that the request names.
 async fn requested_entity(context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Option<Entity>> {
@@ -121,7 +121,7 @@ pub(super) async fn read_entity(core: &Core, context: &mut EndpointContext<'_>, 
 }
 
 async fn entity_response(core: &Core, context: &mut EndpointContext<'_>, entity: &Entity) -> Result<Response> {
-    let mut aliases = Vec::new();
+    let (entity, mut aliases) = (pending_members::with_present_groups(context.txn, entity).await?, Vec::new());
     for alias in &entity.aliases {
         aliases.push(alias_to_json(core, context, alias, &entity.id).await?);
     }
@@ -193,6 +193,9 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
     let (mut from, mut seen) = (context.request.list("from_entity_ids")?.unwrap_or_default(), BTreeSet::new());
     from.retain(|id| seen.insert(id.clone()));
     let kept = context.request.list("conflicting_alias_ids_to_keep")?.unwrap_or_default();
+    for id in from.iter().take(limits::IDENTITY_CHANGES).chain([&to]) {
+        pending_members::settle(context.txn, id).await?;
+    }
     let old =
         store::entity(context.txn, &to).await?.ok_or_else(|| Error::invalid("entity id to merge to is invalid"))?;
     check_not_denied(context, "entity", &old.id, &old.name)?;

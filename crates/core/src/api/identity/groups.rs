@@ -9,19 +9,17 @@ use crate::api::endpoint::EndpointContext;
 use crate::api::identity::records::RecordCursor;
 use crate::api::identity::upper_members::{self, MemberKind};
 use crate::api::identity::{
-    LookupBy, alias_response, alias_to_json, check_name_not_denied, check_not_denied, optional_text, policies_to_store,
-    require_mount,
+    LookupBy, alias_response, alias_to_json, check_name_not_denied, check_not_denied, members, optional_text,
+    policies_to_store, require_mount,
 };
 use crate::api::references::policies::check_rename;
-use crate::jobs::usage::count_keys_with_prefix;
 use holdfast_backend::fields::check_write_path;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::limits;
-use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_node::identity::upper_members::UpperMembers;
-use holdfast_node::identity::{Alias, Entity, Group, check_metadata, store};
+use holdfast_node::identity::{Alias, Group, check_metadata, store};
 
 /// Returns the group that the request names.
 async fn requested_group(context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Option<Group>> {
@@ -101,10 +99,7 @@ async fn apply_members(core: &Core, context: &mut EndpointContext<'_>, group: &m
         if group.external {
             return Err(Error::invalid("member entities can't be set manually for external groups"));
         }
-        let mut members = BTreeSet::from_iter(members);
-        let before = BTreeSet::from_iter(group_members(core, context.namespace(), &group.id).await?);
-        upper.entities = upper_members::split_off(core, context, MemberKind::Entity, &mut members, &before).await?;
-        set_members(context, &group.id, before, members).await?;
+        upper.entities = members::replace(core, context, &group.id, BTreeSet::from_iter(members)).await?;
     }
     upper_members::replace(core, context, &group.id, &stored, &upper).await
 }
@@ -155,46 +150,6 @@ async fn ancestors(context: &mut EndpointContext<'_>, group: &Group) -> Result<B
     Ok(above)
 }
 
-/// Sets the member entities of a group. Writes only the entities that were added or removed.
-async fn set_members(
-    context: &mut EndpointContext<'_>,
-    group: &str,
-    before: BTreeSet<String>,
-    members: BTreeSet<String>,
-) -> Result<()> {
-    let changed: Vec<&String> = members.symmetric_difference(&before).collect();
-    if changed.len() > limits::IDENTITY_CHANGES {
-        let most = limits::IDENTITY_CHANGES;
-        return Err(Error::invalid(format!(
-            "a request can add or remove at most {most} members: use several requests"
-        )));
-    }
-    for id in changed {
-        let Some(old) = store::entity(context.txn, id).await? else {
-            match members.contains(id) {
-                true => return Err(Error::invalid(format!("invalid entity ID {id:?}"))),
-                false => continue,
-            }
-        };
-        let mut entity: Entity = old.clone();
-        entity.groups.retain(|own| own != group);
-        if members.contains(id) {
-            entity.groups.push(group.to_string());
-            entity.groups.sort();
-        }
-        store::change_entity(context.txn, Some(&old), Some(&entity));
-    }
-    Ok(())
-}
-
-/// Returns the ids of the entities in a group. They are not in the read set, because a range there has a limit. So whoever
-/// adds a member to an internal group also writes the group's record.
-async fn group_members(core: &Core, namespace: NamespaceId, group: &str) -> Result<Vec<String>> {
-    let prefix = store::members_prefix(group);
-    let keys = core.state.reader(namespace).all_keys(&prefix).await?;
-    Ok(keys.iter().map(|key| String::from_utf8_lossy(&key[prefix.len()..]).into_owned()).collect())
-}
-
 pub(super) async fn read_group(core: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
     let group = requested_group(context, by).await?.ok_or(Error::Absent)?;
     group_response(core, context, &group).await
@@ -207,7 +162,7 @@ async fn group_response(core: &Core, context: &mut EndpointContext<'_>, group: &
     };
     let upper = UpperMembers::read(context.txn, &group.id).await?;
     let (mut entities, mut groups) =
-        (group_members(core, context.namespace(), &group.id).await?, group.members.clone());
+        (Vec::from_iter(members::list(core, context, &group.id).await?), group.members.clone());
     entities.extend(upper_members::present_ids(core, context, MemberKind::Entity, &upper.entities).await?);
     groups.extend(upper_members::present_ids(core, context, MemberKind::Group, &upper.groups).await?);
     let or_null = |list: &[String]| if list.is_empty() { Value::Null } else { json!(list) };
@@ -228,12 +183,12 @@ async fn group_response(core: &Core, context: &mut EndpointContext<'_>, group: &
     })))
 }
 
-/// Deletes a group. Entities keep its id until their next change, but a deleted group gives them no policies.
-pub(super) async fn delete_group(_: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
+pub(super) async fn delete_group(core: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
     check_write_path(context.param())?;
     let Some(mut group) = requested_group(context, by).await? else { return Ok(Response::empty()) };
     let old = group.clone();
     set_member_groups(context, &mut group, BTreeSet::new()).await?;
+    members::remove_all(core, context, &old.id).await?;
     let upper = UpperMembers::read(context.txn, &old.id).await?;
     upper.remove(context.txn, &old.id);
     for id in &old.parents {
@@ -264,8 +219,7 @@ pub(super) async fn list_groups(core: &Core, context: &mut EndpointContext<'_>, 
 async fn group_summary(core: &Core, context: &EndpointContext<'_>, group: &Group) -> Result<Value> {
     let upper = UpperMembers::read(&mut core.state.begin_in(context.unsealed, context.namespace()), &group.id).await?;
     let upper = upper_members::present_ids(core, context, MemberKind::Entity, &upper.entities).await?;
-    let prefix = context.namespace().into_stored_key(store::members_prefix(&group.id));
-    let count = count_keys_with_prefix(core, prefix.to_vec()).await? + upper.len();
+    let count = members::list(core, context, &group.id).await?.len() + upper.len();
     let parents = group.parents.len();
     let mut shown = json!({ "name": group.name, "num_member_entities": count, "num_parent_groups": parents });
     if let Some(alias) = &group.alias {

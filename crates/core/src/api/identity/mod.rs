@@ -3,6 +3,7 @@
 mod aliases;
 mod entities;
 mod groups;
+mod members;
 pub(crate) mod mfa;
 pub mod oidc;
 pub(super) mod records;

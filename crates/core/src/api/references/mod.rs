@@ -59,7 +59,7 @@ fn reference_of(kind: Kind) -> Option<Reference> {
         Kind::Mount | Kind::Token | Kind::Intent | Kind::Pending => None,
         // An index changes with its records.
         Kind::Accessor | Kind::TokenChild | Kind::TokenExpiry | Kind::PolicyExpiry => None,
-        Kind::LeaseDue | Kind::LeaseRetry | Kind::LeaseOfToken => None,
+        Kind::LeaseDue | Kind::LeaseRetry | Kind::LeaseOfToken | Kind::TokenPath => None,
         Kind::EntityName | Kind::AliasId | Kind::GroupName | Kind::GroupAlias | Kind::GroupMember => None,
         // These records name no mount.
         Kind::Init | Kind::SealConfig | Kind::Keyring | Kind::RootKey | Kind::SealRecord | Kind::Removed => None,

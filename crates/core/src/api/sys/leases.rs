@@ -2,7 +2,7 @@
 //! path that created the token and the token's HMAC. These endpoints revoke such a lease, but only the token endpoints
 //! renew it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, Subject, list, read, serve, update};
 use crate::jobs::namespaces::find_deleted;
-use crate::jobs::prefix_revocation::{prefix_cutoff, revoke_prefix_page, token_lease_id};
+use crate::jobs::prefix_revocation::{list_token_leases, prefix_cutoff, revoke_prefix_page};
 use crate::request::namespaces::lower_namespace_error;
 use crate::request::revocations::PrefixRevocation;
 use holdfast_backend::logical::endpoint::OperationHandler;
@@ -359,24 +359,11 @@ async fn find_token_by_lease(
         .map(|entry| (entry, hash)))
 }
 
-/// Lists the names of leases directly below a prefix. This is slow: it reads all tokens, page by page.
+/// Lists the names of leases directly below a prefix.
 async fn list_leases(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (unsealed, prefix) = (context.unsealed, context.param().trim_end_matches('/'));
     let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
-    let mut names = BTreeSet::new();
-    let mut pages = core.state.reader(context.namespace()).token_pages(b"");
-    while let Some(page) = pages.records().await? {
-        for (key, stored) in &page {
-            let entry = Entry::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
-            if entry.orphaning || entry.namespace != context.namespace().number() {
-                continue;
-            }
-            let id = context.authorized.namespace.with_suffix(token_lease_id(&entry.path, &key[1..]));
-            if let Some(rest) = id.strip_prefix(&prefix) {
-                names.insert(rest.split_inclusive('/').next().unwrap_or_default().to_string());
-            }
-        }
-    }
+    let mut names = list_token_leases(core, unsealed, &context.authorized.namespace, &prefix).await?;
     let leases = core
         .state
         .begin_in(unsealed, context.namespace())
@@ -576,7 +563,7 @@ fn lease_id(context: &EndpointContext<'_>) -> Result<String> {
     }
 }
 
-/// Returns the path and the HMAC in an id that [`token_lease_id`] made.
+/// Returns the path and the HMAC in an id that `token_lease_id` made.
 fn parse_lease_id(id: &str) -> Option<(&str, Hash)> {
     let (path, hash) = id.rsplit_once('/')?;
     Some((path, hex::decode(hash.strip_prefix('h')?).ok()?.try_into().ok()?))
@@ -593,6 +580,7 @@ fn is_sync_revocation(request: &Request) -> Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::jobs::prefix_revocation::token_lease_id;
 
     #[test]
     fn a_lease_names_its_token() {

@@ -166,7 +166,7 @@ pub(crate) async fn recover_mount(
     force: bool,
 ) -> Result<Response> {
     let [path, source] = [path, source].map(|path| full_path(MountClass::Secret, path));
-    let (router, _) = core.mounts.table_in_txn(snapshot).await?;
+    let router = core.mounts.table_in_snapshot(snapshot).await?;
     let old = &router.by_path(&source).ok_or(Error::Absent)?.record;
     let refusal = match core.mounts.describe(old).mount_recovery {
         _ if old.is_moving() => Some("the mount was moving between namespaces at the time of the snapshot".into()),

@@ -106,7 +106,7 @@ async fn create_namespace(
 ) -> Result<Response> {
     super::tenants::check_namespace_count(core, context).await?;
     let (parent, name) = (&context.authorized.namespace, requested_name(context)?);
-    let (router, _) = core.mounts.table_in_txn(context.txn).await?;
+    let router = core.mounts.table_in_txn(context.txn).await?;
     if let Some(taken) = router.conflicting_path(&format!("{name}/")) {
         return Err(Error::invalid(format!("new namespace conflicts with existing mount: {taken}")));
     }

@@ -74,7 +74,7 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
     let (source, from) = split_mount_path(core, context, &from).await?;
     let (target, to) = split_mount_path(core, context, &to).await?;
     check_move(&from, &to)?;
-    let (router, _) = core.mounts.table_in_txn(&mut context.txn.enter(source.id())).await?;
+    let router = core.mounts.table_in_txn(&mut context.txn.enter(source.id())).await?;
     let found = router.by_path(&from).ok_or_else(|| Error::invalid(format!("no matching mount at \"{from}\"")))?;
     let old = &found.record;
     if old.is_moving() {
@@ -111,7 +111,7 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
         if !context.authorized.caller()?.entry.is_root() {
             admit_write(core, &target, StorageRequest { bytes: 0, purpose: Purpose::Engine })?;
         }
-        if core.mounts.table_in_txn(&mut txn).await?.0.by_accessor(&mount.accessor).is_some() {
+        if core.mounts.table_in_txn(&mut txn).await?.by_accessor(&mount.accessor).is_some() {
             return Err(Error::invalid(format!("a mount at the destination has the accessor {}", mount.accessor)));
         }
         (mount.uuid, mount.namespace) = (core.runtime.entropy.bytes(), target.id().number());

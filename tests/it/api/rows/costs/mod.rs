@@ -5,6 +5,7 @@
 
 mod fillers;
 mod gauge;
+mod growth;
 mod records;
 mod requests;
 

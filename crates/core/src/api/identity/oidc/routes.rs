@@ -119,7 +119,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "oidc/introspect",
         about: "Check of an identity token: its signature, its expiry, and whether its entity still exists.",
         fields: &[
-            Field::new("token", FieldKind::Text, "The token.").required(),
+            Field::new("token", FieldKind::Text, "The token.").required().trimmed(),
             Field::new("client_id", FieldKind::Text, "Client id that the token must have in its `aud` claim."),
         ],
         verbs: &[update("Returns whether the token is valid.", serve!(tokens::introspect))

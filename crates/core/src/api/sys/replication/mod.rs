@@ -30,7 +30,7 @@ const CLUSTER_ADDR: Field = Field::new(
     "Address of a TCP load balancer in front of this cluster's cluster ports; by default secondaries connect to the members.",
 );
 const ID: Field = Field::new("id", FieldKind::Text, "Name of the secondary.").required();
-const TOKEN: Field = Field::new("token", FieldKind::Text, "Activation token from the primary.").secret();
+const TOKEN: Field = Field::new("token", FieldKind::Text, "Activation token from the primary.").secret().trimmed();
 const API_ADDR: Field = no_effect!("primary_api_addr", Text, "sites use only the cluster port");
 const CA_FILE: Field = no_effect!("ca_file", Text, "the token contains the primary's keys");
 const CA_PATH: Field = no_effect!("ca_path", Text, "the token contains the primary's keys");
