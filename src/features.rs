@@ -3,10 +3,11 @@
 use holdfast_backup::Backups;
 use holdfast_core::api::BuiltinRows;
 use holdfast_core::feature::Feature;
+use holdfast_events::Events;
 
 /// Returns the features for one node.
 pub fn all() -> Vec<Box<dyn Feature>> {
-    vec![Box::new(Backups::default())]
+    vec![Box::new(Backups::default()), Box::new(Events::default())]
 }
 
 /// Returns the rows that the server serves itself, for code that runs without a server.

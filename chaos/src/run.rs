@@ -67,7 +67,7 @@ async fn run_and_check(
     let limit = scenario.limit + GRACE;
     let in_time = tokio::time::timeout(limit, driver.run(report.clone())).await.is_ok();
     // There are no accounts to check: `limits::unsupported_reason` excludes such scenarios.
-    let RunHistory { mut violations, ops, access_ops: acts, rounds, secrets, .. } = report.take();
+    let RunHistory { mut violations, ops, access_ops: acts, rounds, subscribers, secrets, .. } = report.take();
     if !in_time {
         violations.push(Violation::liveness("bounded-run", format!("the run did not end within {limit:?}")));
     }
@@ -86,6 +86,7 @@ async fn run_and_check(
         ops,
         access_ops: acts,
         rounds,
+        subscribers,
         events: trace.checker_events(),
         end_ns,
         audit,

@@ -109,7 +109,8 @@ fn run_and_check(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &
     let driver = Driver::new(hands, patient);
     let load = driver.run(report.clone());
     let end = catch_unwind(AssertUnwindSafe(|| world.run(load)));
-    let RunHistory { mut violations, ops, access_ops: acts, rounds, leases: loans, secrets } = report.take();
+    let RunHistory { mut violations, ops, access_ops: acts, rounds, leases: loans, subscribers, secrets } =
+        report.take();
     match end {
         Ok(Ok(())) => drop(world),
         Ok(Err(violation)) => violations.push(violation),
@@ -158,6 +159,7 @@ fn run_and_check(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &
         ops,
         access_ops: acts,
         rounds,
+        subscribers,
         events,
         leases: loans,
         accounts,

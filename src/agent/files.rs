@@ -30,7 +30,7 @@ pub fn default_mode() -> u32 {
 pub async fn has_access(runtime: &Runtime, path: &Path, access: &FileAccess) -> io::Result<bool> {
     let (path, FileAccess { mode, user, group, .. }) = (path.to_path_buf(), access.clone());
     let look = move || real::has_owner_and_mode(&path, user.as_deref(), group.as_deref(), mode);
-    runtime.offload.run(Pool::Disk, look).await
+    Ok(!runtime.disk.has_permissions() || runtime.offload.run(Pool::Disk, look).await?)
 }
 
 /// Creates or replaces a file atomically: readers see either the old or the new text, and the file never has more
@@ -66,7 +66,9 @@ async fn write_and_rename(
         let mode = access.mode.or_else(|| real::file_mode(&old).ok()).unwrap_or(access.default_mode);
         real::set_owner_and_mode(&new, access.user.as_deref(), access.group.as_deref(), Some(mode))
     };
-    runtime.offload.run(Pool::Disk, given).await?;
+    if runtime.disk.has_permissions() {
+        runtime.offload.run(Pool::Disk, given).await?;
+    }
     runtime.disk.rename(temporary, path).await?;
     let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
     runtime.disk.sync_dir(directory).await

@@ -6,6 +6,7 @@
 //! [`AgentContext`] and the configuration and returns a [`TaskResult`]. It reaches the server only through [`AgentContext::client`].
 
 mod auto_auth;
+mod events;
 mod exec;
 pub mod files;
 mod process;
@@ -87,14 +88,10 @@ impl AgentContext {
 }
 
 /// Stops the agent. Cheap to clone.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct StopSignal(Arc<watch::Sender<Option<u8>>>);
 
 impl StopSignal {
-    fn new() -> StopSignal {
-        StopSignal(Arc::new(watch::Sender::new(None)))
-    }
-
     /// Stops the agent with this exit code. Only the first call counts.
     pub fn trigger(&self, code: u8) {
         self.0.send_if_modified(|asked| match asked {

@@ -61,7 +61,7 @@ where
     }
     tracing::info!(server = client.config().address, version = holdfast_base::VERSION, "the agent is starting");
     let (reloaded, reloads) = watch::channel(0);
-    let stop = StopSignal::new();
+    let stop = StopSignal::default();
     let started = StartParams { runtime: runtime.clone(), client, environment, config, reloads, stop: stop.clone() };
     let mut running = std::pin::pin!(run(started));
     holdfast_base::runtime::real::notify_systemd(sd_notify::NotifyState::Ready);

@@ -11,8 +11,25 @@ use super::Failure;
 use holdfast_base::runtime::Runtime;
 
 /// The fields of `sys/` and `auth/` whose files are text, which an editor may have saved with a byte order mark.
-const TEXT_FIELDS: [&str; 10] =
-    ["accessor", "certificate", "jwt", "key", "lease_id", "policy", "role_id", "rules", "secret_id", "token"];
+const TEXT_FIELDS: [&str; 17] = [
+    "accessor",
+    "certificate",
+    "jwks_ca_pem",
+    "jwt",
+    "jwt_validation_pubkeys",
+    "key",
+    "kubernetes_ca_cert",
+    "lease_id",
+    "oidc_discovery_ca_pem",
+    "pem_keys",
+    "policy",
+    "role_id",
+    "rules",
+    "secret_id",
+    "secret_id_accessor",
+    "token",
+    "token_reviewer_jwt",
+];
 
 /// Parses the arguments. A key that is given several times becomes a list. Values keep their bytes.
 pub async fn parse(runtime: &Runtime, args: &[String]) -> Result<Map<String, Value>, Failure> {

@@ -16,6 +16,7 @@ pub mod api;
 pub mod config;
 pub mod encode;
 pub mod error;
+mod events;
 pub mod forward;
 pub mod login;
 pub mod rate;
@@ -263,7 +264,9 @@ impl Client {
             outcome_unknown: false,
         };
         let address = self.0.address.clone().map_err(broken)?;
-        let begun = self.0.pool.start_request(&address, self.http_request(&request)?.into());
+        let mut http = self.http_request(&request)?;
+        http.path.insert_str(0, address.path());
+        let begun = self.0.pool.start_request(&address, http.into());
         let begun = tokio::time::timeout(self.0.config.timeout, begun).await;
         let (sender, response) = match begun {
             Ok(begun) => begun.map_err(|error| broken(error.reason))?,

@@ -65,7 +65,9 @@ def run_agent(program: str, server: Server, folder: Path, templates: list[str]) 
         {"".join(templates)}""")
     files = [folder / str(index) for index in range(len(templates))]
     with (folder / "log").open("w") as log:
-        agent = subprocess.Popen([program, "agent", "-config=agent.hcl"], cwd=folder, env={"HOME": str(folder)}, stdout=log, stderr=log)
+        # The variable gives Vault's mode, as in the container image.
+        env = {"HOME": str(folder), "HOLDFAST_TEMPLATE_PERMS": "0644"}
+        agent = subprocess.Popen([program, "agent", "-config=agent.hcl"], cwd=folder, env=env, stdout=log, stderr=log)
     try:
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while agent.poll() is None and time.monotonic() < deadline:

@@ -92,6 +92,7 @@ const WITHOUT: &[(&str, &[&str], &str)] = &[
 const BACKEND_NAMES: &[(&str, &str, &str)] = &[
     ("", "kv", "the core uses this engine"),
     ("sys/plugins.rs", "database", "a type of plugin"),
+    ("request/deleted_users.rs", "userpass", "the accessor shows that an alias belongs to a user of ours"),
     ("request/second_factor.rs", "totp", "a type of MFA method"),
     ("request/wrap.rs", "jwt", "a format of wrapping tokens"),
     ("log_archive/startup.rs", "azure", "the scheme of an object store"),

@@ -27,8 +27,8 @@ pub trait MountTxn: Send {
     /// Returns the text of a password policy. These policies are the same for all mounts.
     fn password_policy<'a>(&'a mut self, name: &'a str) -> BoxResult<'a, Option<String>>;
 
-    /// Returns whether a login with this alias at the auth mount `accessor` would find an entity. Outside a request to an
-    /// endpoint, it returns `false`.
+    /// Returns whether a login with this alias at the auth mount `accessor` would find an entity, or be refused for
+    /// a deleted one. Outside a request to an endpoint, it returns `false`.
     fn has_entity_alias<'a>(&'a mut self, accessor: &'a str, name: &'a str) -> BoxResult<'a, bool> {
         let _ = (accessor, name);
         Box::pin(std::future::ready(Ok(false)))

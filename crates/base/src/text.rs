@@ -1,6 +1,7 @@
 //! Reads text that people and programs save: configurations, policies, request bodies, keys and tokens. The value of a
 //! secret never passes through [`decode`], because its bytes must stay as they are.
 
+pub mod glob;
 pub mod json;
 pub mod pem;
 pub mod yaml;
@@ -38,7 +39,10 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
 /// If the bytes are not UTF-8, which JSON needs.
 pub fn secret_value(bytes: &[u8]) -> Result<&str, String> {
     std::str::from_utf8(bytes).map_err(|error| {
-        format!("the value is not UTF-8 at byte {}: encode it with base64, or save it as UTF-8", error.valid_up_to())
+        format!(
+            "the value is not UTF-8 at byte {}: encode it with base64, or save a text as UTF-8",
+            error.valid_up_to()
+        )
     })
 }
 

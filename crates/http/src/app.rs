@@ -18,6 +18,7 @@ use crate::console;
 use crate::reply::Reply;
 use crate::request_log::RequestLogEntry;
 use crate::service::Service;
+use crate::websocket::Handshake;
 
 /// The parts that a listener serves.
 #[derive(Clone)]
@@ -77,8 +78,19 @@ async fn api_handler(
     serve_api(&service, origin, request).await
 }
 
-async fn serve_api(service: &Service, origin: RequestOrigin, request: Request) -> Response {
+async fn serve_api(service: &Service, origin: RequestOrigin, mut request: Request) -> Response {
+    let handshake = Handshake::take(&mut request);
     let answer = service.serve(origin.client.clone(), request, Some(Arc::clone(&origin.place))).await;
+    let answer = match (handshake, answer.into_parts()) {
+        (Some(handshake), (mut head, Either::Right(parts))) => {
+            head.status = http::StatusCode::SWITCHING_PROTOCOLS;
+            head.headers.remove(http::header::CONTENT_TYPE);
+            head.headers.extend(handshake.headers.clone());
+            origin.continue_after_upgrade(async move { drop(handshake.send_lines(parts).await) });
+            return Response::from_parts(head, Body::empty());
+        }
+        (_, (head, body)) => http::Response::from_parts(head, body),
+    };
     let media_type = answer.headers().get(http::header::CONTENT_TYPE).map(http::HeaderValue::as_bytes);
     let completeness = Completeness::of_media_type(media_type.unwrap_or_default());
     answer.map(|body| match body {

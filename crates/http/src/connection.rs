@@ -115,7 +115,7 @@ fn serve_http1(
     client: Client,
     limits: Limits,
     usage: Arc<ConnectionUsage>,
-    stop: oneshot::Receiver<()>,
+    mut stop: oneshot::Receiver<()>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let activity = Arc::new(ConnectionState::new(usage));
@@ -131,8 +131,15 @@ fn serve_http1(
             // connections. `WatchedStream` has the limit for the head.
             .header_read_timeout(limits.idle_time)
             .max_buf_size(limits.head_bytes)
-            .serve_connection(TokioIo::new(stream), service_fn(request_handler(app, client, limits, &activity)));
-        run_connection(pin!(connection), |connection| connection.graceful_shutdown(), stop, &activity, limits).await;
+            .max_headers(limits::HEADERS)
+            .serve_connection(TokioIo::new(stream), service_fn(request_handler(app, client, limits, &activity)))
+            .with_upgrades();
+        run_connection(pin!(connection), |connection| connection.graceful_shutdown(), &mut stop, &activity, limits)
+            .await;
+        let upgraded = activity.upgraded.lock().take();
+        if let Some(upgraded) = upgraded.filter(|_| !*activity.ending.borrow()) {
+            futures_util::future::select(upgraded, stop).await;
+        }
     })
 }
 
@@ -142,7 +149,7 @@ fn serve_http2(
     client: Client,
     limits: Limits,
     usage: Arc<ConnectionUsage>,
-    stop: oneshot::Receiver<()>,
+    mut stop: oneshot::Receiver<()>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let activity = Arc::new(ConnectionState::new(usage));
@@ -153,7 +160,8 @@ fn serve_http2(
             .max_header_list_size(u32::try_from(limits.head_bytes.min(limits::HEAD_BYTES_HTTP2)).unwrap_or(u32::MAX))
             .keep_alive_interval(limits.idle_time)
             .serve_connection(TokioIo::new(stream), service_fn(request_handler(app, client, limits, &activity)));
-        run_connection(pin!(connection), |connection| connection.graceful_shutdown(), stop, &activity, limits).await;
+        run_connection(pin!(connection), |connection| connection.graceful_shutdown(), &mut stop, &activity, limits)
+            .await;
     })
 }
 
@@ -176,6 +184,15 @@ impl RequestOrigin {
         marked: bool,
     ) -> impl Body<Data = Bytes, Error = io::Error> + Send + use<> {
         self.stream_checked_body(parts, if marked { Completeness::AwaitsEndMark } else { Completeness::Complete })
+    }
+
+    /// Runs `work` when the connection has changed its protocol. Until its end, the request counts as running.
+    pub(crate) fn continue_after_upgrade(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let under_way = self.activity.begin_request();
+        *self.activity.upgraded.lock() = Some(Box::pin(async move {
+            work.await;
+            drop(under_way);
+        }));
     }
 
     /// Like [`RequestOrigin::stream_body`], with any rule for the end of the body.
@@ -230,7 +247,7 @@ fn request_handler(
 async fn run_connection<C: Future>(
     mut connection: Pin<&mut C>,
     end: impl Fn(Pin<&mut C>),
-    stop: oneshot::Receiver<()>,
+    stop: &mut oneshot::Receiver<()>,
     activity: &ConnectionState,
     limits: Limits,
 ) {
@@ -258,10 +275,10 @@ async fn run_connection<C: Future>(
 }
 
 /// Returns when the server stops or the connection has been idle for too long.
-async fn wait_for_stop_or_idle(mut stop: oneshot::Receiver<()>, activity: &ConnectionState, idle_time: Duration) {
+async fn wait_for_stop_or_idle(stop: &mut oneshot::Receiver<()>, activity: &ConnectionState, idle_time: Duration) {
     tokio::select! {
         biased;
-        _ = &mut stop => {}
+        _ = stop => {}
         () = activity.wait_until_idle(idle_time) => {}
     }
 }
@@ -289,6 +306,7 @@ struct ConnectionState {
     ending: watch::Sender<bool>,
     /// True once the client of HTTP/2 must move to another connection. Its running requests and streams continue.
     needs_goaway: AtomicBool,
+    upgraded: Mutex<Option<BoxFuture<'static, ()>>>,
 }
 
 impl ConnectionState {
@@ -300,6 +318,7 @@ impl ConnectionState {
             streaming: AtomicUsize::new(0),
             ending: watch::Sender::new(false),
             needs_goaway: AtomicBool::new(false),
+            upgraded: Mutex::new(None),
         }
     }
 
@@ -309,15 +328,16 @@ impl ConnectionState {
 
     fn stream_body(
         self: &Arc<Self>,
-        mut parts: mpsc::Receiver<Bytes>,
+        parts: mpsc::Receiver<Bytes>,
         mut completeness: Completeness,
     ) -> StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>> {
         // The request still runs, so the connection is not idle.
         let (in_parts, mut ending) = (self.begin_request().map(StreamGuard::begin), self.ending.subscribe());
-        let parts = stream::poll_fn(move |cx| {
-            let _until_then = &in_parts;
-            parts.poll_recv(cx)
-        });
+        let shared = Arc::new(Mutex::new((parts, in_parts)));
+        if matches!(completeness, Completeness::Complete) {
+            tokio::spawn(release_when_ended(Arc::downgrade(&shared)));
+        }
+        let parts = stream::poll_fn(move |cx| shared.lock().0.poll_recv(cx));
         let ended = async move { drop(ending.wait_for(|ending| *ending).await) };
         let end = stream::once(std::future::ready(None));
         let frames = parts.take_until(Box::pin(ended)).map(Some).chain(end).filter_map(move |part| {
@@ -370,6 +390,15 @@ impl ConnectionState {
             tokio::time::sleep_until(since + time).await;
         }
     }
+}
+
+/// Lets a connection count as idle once its endless answer has ended, even if the client never reads the last parts.
+async fn release_when_ended(stream: std::sync::Weak<Mutex<(mpsc::Receiver<Bytes>, Option<StreamGuard>)>>) {
+    const LOOK: Duration = Duration::from_secs(30);
+    while stream.upgrade().is_some_and(|stream| !stream.lock().0.is_closed()) {
+        tokio::time::sleep(LOOK).await;
+    }
+    drop(stream.upgrade().map(|stream| stream.lock().1.take()));
 }
 
 /// A running request; ends on drop.

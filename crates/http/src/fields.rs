@@ -21,6 +21,10 @@ pub fn parse_body(bytes: &[u8], is_form: bool) -> Result<Map<String, Value>, Ref
     if is_form && !matches!(first, b'{' | b'[') {
         let text = std::str::from_utf8(bytes).map_err(|_| Refusal::invalid("the form is not UTF-8"))?;
         let mut fields = from_pairs(decode_pairs(text)?);
+        // This is JSON behind a comment, which curl sends as a form. Its fields would be ignored.
+        if fields.keys().any(|name| name.contains('{') && name.contains('"')) {
+            return Err(broken(&"the body is neither a form nor JSON, which has no comments"));
+        }
         // A name that is given several times becomes a text with commas, the form that every list accepts.
         for value in fields.values_mut() {
             if let Value::Array(values) = value {
@@ -176,14 +180,16 @@ mod tests {
     }
 
     #[test]
-    fn bodies_may_have_any_text_encoding() {
+    fn a_body_is_utf8_or_has_a_byte_order_mark() {
         let marked = "\u{feff}{\"a\":\"é\"}";
         let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for bytes in [marked.as_bytes(), &utf16, &utf16[2..], "{\"a\":\r\"é\"}".as_bytes()] {
+        for bytes in [marked.as_bytes(), &utf16, "{\"a\":\r\"é\"}".as_bytes()] {
             assert_eq!(Value::Object(parse_body(bytes, false).unwrap()), serde_json::json!({"a": "é"}), "{bytes:x?}");
         }
-        let error = error_message(parse_body(b"{\"a\":\"\xe9\"}", false));
-        assert!(error.contains("Windows-1252"), "{error}");
+        for bytes in [b"{\"a\":\"\xe9\"}", &utf16[2..]] {
+            let error = error_message(parse_body(bytes, false));
+            assert!(error.contains("save it as UTF-8"), "{error}");
+        }
     }
 
     #[test]

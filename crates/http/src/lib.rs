@@ -34,6 +34,7 @@ pub mod self_signed;
 pub mod service;
 mod snapshot_params;
 pub mod tls;
+mod websocket;
 
 use std::sync::Arc;
 

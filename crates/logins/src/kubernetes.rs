@@ -271,6 +271,9 @@ async fn write_config(call: Call<'_>) -> Result<Response> {
         if is_unnamed("pem_keys") {
             config.pem_keys = old.pem_keys;
         }
+        if is_unnamed("kubernetes_ca_cert") {
+            config.kubernetes_ca_cert = old.kubernetes_ca_cert;
+        }
         if is_unnamed("issuer") && is_unnamed("disable_iss_validation") && !old.disable_iss_validation {
             (config.issuer, config.disable_iss_validation) = (old.issuer, false);
         }
@@ -372,9 +375,8 @@ async fn log_in(call: Call<'_>) -> Result<Effect> {
         return Ok(Effect::Ask(question));
     };
     let account = parse_service_account(reply).ok_or_else(Error::denied)?;
-    let allows = |list: &[String], name: &str| {
-        list.iter().any(|allowed| holdfast_backend::token::role::matches_glob(allowed, name))
-    };
+    let allows =
+        |list: &[String], name: &str| list.iter().any(|allowed| holdfast_base::text::glob::matches_glob(allowed, name));
     let has_labels = !role.namespace_selector.is_empty()
         && LabelSelector::parse(&role.namespace_selector)
             .is_ok_and(|selector| selector.matches_labels(&reply["namespace_labels"]));

@@ -5,13 +5,16 @@ use serde_json::Value;
 
 use holdfast_base::text::pem;
 
-/// Leaves only the other PEM blocks of a text with a private key, or nothing if one is damaged. Returns whether there was
+/// Leaves only the other PEM blocks of a text with a private key, or a notice if one is damaged. Returns whether there was
 /// a key.
 pub(crate) fn remove(text: &mut String) -> bool {
     let has_key = text.contains("PRIVATE KEY-----") || text.contains("PRIVATE KEY BLOCK-----");
     if has_key {
-        let blocks = pem::blocks(text.as_bytes()).unwrap_or_default();
-        *text = blocks.iter().filter(|block| !pem::is_private_key(block)).map(pem::encode).collect();
+        *text = match pem::blocks(text.as_bytes()) {
+            Ok(blocks) => blocks.iter().filter(|block| !pem::is_private_key(block)).map(pem::encode).collect(),
+            // An empty text would mean that any CA is trusted.
+            Err(reason) => format!("a text with a private key was removed: {reason}"),
+        };
     }
     has_key
 }

@@ -17,6 +17,7 @@ use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::objects::ObjectKind;
+use holdfast_backend::policy::aliases::{PathAlias, alias};
 use holdfast_backend::token_params::{FIELDS, OLDER, OLDER_FIELDS, TokenParams};
 use holdfast_backend::{
     Alias, Backend, BoxResult, Call, Description, Effect, Login, Logins, MountTxn, RenewalLimits, fields,
@@ -102,6 +103,7 @@ impl Backend for Userpass {
         Description {
             logins: Some(self),
             locks_out_users: true,
+            path_aliases: PATH_ALIASES,
             named_records: &[("users/", ObjectKind::Users, "users/")],
             unnamed_records: &["deleted-users/", "password-times/"],
             importer: Some(&Userpass),
@@ -172,11 +174,11 @@ fn check_hash(hash: &str) -> Result<()> {
     Err(Error::field("password_hash", &format!("expected {expected}")))
 }
 
+const PATH_ALIASES: &[PathAlias] = &[alias("users/{name}/policies", "users/{name}").narrower()];
+
 async fn delete_user(call: Call<'_>, name: &str) -> Result<Effect> {
     let name = name.to_lowercase();
-    if call.txn.get(&roles::storage_key::<User>(&name)).await?.is_none() {
-        return Ok(Response::empty().into());
-    }
+    // A user that an earlier release has deleted may still have tokens and an alias.
     User::delete(call, &name).await?;
     Ok(Effect::DeleteUser { login_path: format!("login/{name}"), alias: name })
 }

@@ -64,7 +64,7 @@ mod tests {
             text.as_bytes().to_vec(),
             marked.as_bytes().to_vec(),
             marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         ] {
             assert_eq!(parse(&bytes, "b:2").as_ref(), Ok(&expected));
         }

@@ -33,6 +33,7 @@ const PLANTED: &[&str] = &[
     "crates/node/src/state/",
     "crates/base/src/archive/",
     "crates/backup/src/",
+    "crates/events/src/",
 ];
 
 /// Code that chooses addresses outside the tests, such as the metadata service of a cloud. A bug there could send requests

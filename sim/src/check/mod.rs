@@ -12,6 +12,7 @@
 //! | `lifetime` | I12, I13: a revoked or expired token is dead with all its descendants; other tokens are valid | Gray and Cheriton 1989 | [`token_lifetime`] |
 //! | `once` | I14: an answer is unwrapped once; n uses allow n requests | Herlihy 1991, section 3 | [`single_use`] |
 //! | `leases` | I12: an account at an outside service exists as long as its lease | Gray and Cheriton 1989 | [`leases`] |
+//! | `events` | a subscriber gets each permitted change or is closed, and no other; agents show changes in time | `docs/users/events.md` | [`events`] |
 //! | `leftovers` | I12, I13: the records of a deleted namespace, mount, token or lease are deleted too | `docs/protocol.md` | [`leftovers`] |
 //! | `mounts` | I5: a mount has exactly the data written since it was enabled | Herlihy and Wing 1990, section 3 | [`mounts`] |
 //! | `objects` | each object behaves like its model, also in refusals and empty answers | Herlihy and Wing 1990; Wing and Gong 1993 | [`objects`] |
@@ -49,6 +50,7 @@ pub mod backups;
 pub mod cas;
 pub mod durability;
 pub mod equal_replicas;
+pub mod events;
 pub mod internal_errors;
 pub mod isolation;
 pub mod justified_alarms;
@@ -79,6 +81,7 @@ use crate::base::outcome::Violation;
 use crate::base::sites::SiteLayout;
 use crate::base::trace::Event;
 use crate::history::access::AccessOp;
+use crate::history::events::EventHistory;
 use crate::history::kv::KvOp;
 use crate::history::leases::{Account, LeaseRecord, Outage};
 use crate::history::objects::ObjectRound;
@@ -94,6 +97,8 @@ pub struct Evidence {
     pub access_ops: Vec<AccessOp>,
     /// The clients' calls for objects, by object.
     pub rounds: Vec<ObjectRound>,
+    /// The events that clients have subscribed to.
+    pub subscribers: EventHistory,
     /// The events of the nodes and of the world, in order.
     pub events: Vec<Event>,
     /// Accounts that clients got with a lease.
@@ -142,6 +147,7 @@ pub const PROPERTIES: &[Property] = &[
     Property { name: "once", check: single_use::check },
     Property { name: "mounts", check: mounts::check },
     Property { name: "objects", check: objects::check },
+    Property { name: "events", check: events::check },
     Property { name: "no-internal-error", check: internal_errors::check },
     Property { name: "sealed-means-sealed", check: sealed::check },
     Property { name: "backups-kept", check: backups::check },

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use holdfast_base::runtime::{Clock, Runtime, Stream};
 use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
@@ -96,6 +97,15 @@ impl HttpClient {
         HttpClient { namespace: Some(namespace.to_string()), ..self.clone() }
     }
 
+    pub fn runtime(&self) -> &Runtime {
+        &self.runtime
+    }
+
+    /// Returns the address of a node for the program's own client.
+    pub fn url(&self, node: IpAddr) -> String {
+        format!("{}://{node}:{API_PORT}", if self.tls.is_some() { "https" } else { "http" })
+    }
+
     pub fn clock(&self) -> Clock {
         self.runtime.clock.clone()
     }
@@ -152,6 +162,23 @@ impl HttpClient {
         body: Bytes,
         wrap: Option<String>,
     ) -> Result<Response<Bytes>, HttpError> {
+        let (sender, response) = self.begin_call(to, method, path, token, body, wrap).await?;
+        let (head, body) = response.into_parts();
+        let bytes = body.collect().await.map_err(|error| HttpError::Broken(error.to_string()))?.to_bytes();
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner).insert(to, sender);
+        Ok(Response::from_parts(head, bytes))
+    }
+
+    /// Returns the connection and the answer as soon as its head has arrived.
+    pub async fn begin_call(
+        &self,
+        to: IpAddr,
+        method: Method,
+        path: &str,
+        token: &str,
+        body: Bytes,
+        wrap: Option<String>,
+    ) -> Result<(SendRequest<Full<Bytes>>, Response<Incoming>), HttpError> {
         let mut sender = match self.take_connection(to) {
             Some(sender) => sender,
             None => self.connect(to).await?,
@@ -172,12 +199,8 @@ impl HttpClient {
         }
         let request = request.header("X-Vault-Request", "true").body(Full::new(body));
         let request = request.map_err(|error| HttpError::Broken(error.to_string()))?;
-        let broken = |error: hyper::Error| HttpError::Broken(error.to_string());
-        let response = sender.send_request(request).await.map_err(broken)?;
-        let (head, body) = response.into_parts();
-        let bytes = body.collect().await.map_err(broken)?.to_bytes();
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner).insert(to, sender);
-        Ok(Response::from_parts(head, bytes))
+        let response = sender.send_request(request).await.map_err(|error| HttpError::Broken(error.to_string()))?;
+        Ok((sender, response))
     }
 
     fn take_connection(&self, to: IpAddr) -> Option<SendRequest<Full<Bytes>>> {

@@ -47,8 +47,10 @@ impl Driver {
             self.violations.extend(failed);
         }
         if let Some(access) = &self.access {
-            let has_other_tokens =
-                self.has_generated_root || self.has_had_accident || self.dependencies.tokens.is_some();
+            let has_other_tokens = self.has_generated_root
+                || self.has_had_accident
+                || self.dependencies.tokens.is_some()
+                || self.subscribers.is_some();
             let is_alone = self.lease_workload.is_none() && self.objects.is_none() && !has_other_tokens;
             let failed = access.run_final_checks(&self.http, &self.members(), is_alone).await;
             self.violations.extend(failed.into_iter().map(|what| Violation::liveness("serves-again", what)));

@@ -45,11 +45,13 @@ use crate::cluster::http::HttpClient;
 use crate::cluster::{ClusterHandle, ProcessStatus, node_name};
 use crate::fault::damage_budget::DamageBudget;
 use crate::history::access::AccessOp;
+use crate::history::events::EventHistory;
 use crate::history::kv::KvOp;
 use crate::history::leases::LeaseRecord;
 use crate::history::objects::ObjectRound;
 use crate::scenario::{Scenario, Step};
 use crate::workload::access::AccessWorkload;
+use crate::workload::events::EventWorkload;
 use crate::workload::kv::KvWorkload;
 use crate::workload::leases::LeaseWorkload;
 use crate::workload::objects::ObjectWorkload;
@@ -73,6 +75,7 @@ pub struct RunHistory {
     pub rounds: Vec<ObjectRound>,
     /// Accounts that clients got with a lease.
     pub leases: Vec<LeaseRecord>,
+    pub subscribers: EventHistory,
     /// Texts that no file, log or traffic may contain: unseal shares, the root token, and the mark of all values.
     pub secrets: Vec<String>,
 }
@@ -100,6 +103,7 @@ pub struct Driver {
     access: Option<AccessWorkload>,
     lease_workload: Option<LeaseWorkload>,
     objects: Option<ObjectWorkload>,
+    subscribers: Option<EventWorkload>,
     probe: Option<WriteProbe>,
     dependencies: dependencies::DependencyState,
     clients: Vec<JoinHandle<()>>,
@@ -167,6 +171,7 @@ impl Driver {
             access: None,
             lease_workload: None,
             objects: None,
+            subscribers: None,
             probe: None,
             dependencies: dependencies::DependencyState::default(),
             keys: InitKeys::default(),
@@ -202,6 +207,7 @@ impl Driver {
             access_ops: acts,
             rounds,
             leases: loans,
+            subscribers: self.subscribers.map(|load| load.history().clone()).unwrap_or_default(),
             secrets,
         });
     }
@@ -276,6 +282,9 @@ impl Driver {
         let (shape, has_kms) = (self.scenario.objects.clone(), self.has_kms());
         self.objects = shape.map(|shape| ObjectWorkload::new(self.cluster.clone(), shape, &self.keys.token, has_kms));
         self.clients.extend(self.objects.iter().flat_map(ObjectWorkload::start));
+        let shape = Some(self.scenario.load.events.clone()).filter(|shape| shape.subscribers + shape.agents > 0);
+        self.subscribers = shape.map(|shape| EventWorkload::new(self.cluster.clone(), shape, &self.keys.token));
+        self.clients.extend(self.subscribers.iter().flat_map(EventWorkload::start));
         Ok(())
     }
 
@@ -284,6 +293,7 @@ impl Driver {
         self.access.iter().for_each(AccessWorkload::stop);
         self.lease_workload.iter().for_each(LeaseWorkload::stop);
         self.objects.iter().for_each(ObjectWorkload::stop);
+        self.subscribers.iter().for_each(EventWorkload::stop);
         for client in std::mem::take(&mut self.clients) {
             if let Err(error) = client.await {
                 self.violations.push(Violation::harness(format!("a client failed: {error}")));

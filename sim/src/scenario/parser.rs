@@ -15,6 +15,7 @@ use crate::base::sites::SiteLayout;
 use crate::config::installation::AUDIT_DEVICES;
 use crate::services::kms::SealConfig;
 use crate::workload::access::{self, AccessCallKind};
+use crate::workload::events::EventsConfig;
 use crate::workload::kv::KvConfig;
 use crate::workload::{leases, objects};
 
@@ -69,6 +70,9 @@ struct RawLoad {
     keys: Option<usize>,
     read_percent: Option<u64>,
     cas_percent: Option<u64>,
+    subscribers: Option<usize>,
+    agents: Option<usize>,
+    shown_within: Option<Spanned<String>>,
     pause_max: Option<Spanned<String>>,
     deadline: Option<Spanned<String>>,
 }
@@ -156,6 +160,11 @@ impl Parser<'_> {
             cas_percent: raw.load.cas_percent.unwrap_or(20),
             pause_max: or(&raw.load.pause_max, "pause_max", 80)?,
             deadline: or(&raw.load.deadline, "deadline", 6000)?,
+            events: EventsConfig {
+                subscribers: raw.load.subscribers.unwrap_or(0),
+                agents: raw.load.agents.unwrap_or(0),
+                shown_within: Some(or(&raw.load.shown_within, "shown_within", 0)?).filter(|time| !time.is_zero()),
+            },
         };
         let objects = raw.objects.as_ref().map(|objects| self.parse_objects(objects, &raw, sites)).transpose()?;
         let access = raw.access.map(|access| self.parse_access(access)).transpose()?;

@@ -90,7 +90,8 @@ const HEAD: &[&str] = &[
     "old_version",
     "stalls",
 ];
-const LOAD: &[&str] = &["clients", "keys", "policies", "mounts", "newest", "read_percent", "cas_percent"];
+const LOAD: &[&str] =
+    &["clients", "keys", "policies", "mounts", "newest", "read_percent", "cas_percent", "subscribers", "agents"];
 const STEP: &[&str] = &["do", "times", "site", "who", "from", "to", "image", "for", "within", "steps", "as"];
 
 #[cfg(test)]

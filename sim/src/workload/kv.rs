@@ -30,6 +30,7 @@ pub struct KvConfig {
     pub pause_max: Duration,
     /// Time that a client waits for an answer.
     pub deadline: Duration,
+    pub events: super::events::EventsConfig,
 }
 
 /// The load. Clones share its history and its stop switch.

@@ -2,6 +2,8 @@
 
 pub mod access;
 pub mod access_requests;
+pub mod agents;
+pub mod events;
 pub mod kv;
 pub mod leases;
 pub mod objects;

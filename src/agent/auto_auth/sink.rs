@@ -93,9 +93,9 @@ async fn write(
         };
         text = encrypt::encrypt_token(&text, &key, options.derive_key, aad.as_bytes(), &shared.runtime.entropy)?;
     }
-    let mode = sink.mode.unwrap_or_else(files::default_mode);
-    let access =
-        FileAccess { mode: Some(mode), default_mode: mode, user: sink.owner.clone(), group: sink.group.clone() };
+    let default_mode = files::default_mode();
+    let mode = Some(sink.mode.unwrap_or(default_mode)).filter(|mode| *mode != 0);
+    let access = FileAccess { mode, default_mode, user: sink.owner.clone(), group: sink.group.clone() };
     let bytes = text.danger_expose().to_vec().into();
     files::write(&shared.runtime, &sink.path, bytes, &access).await.map_err(|error| error.to_string())
 }

@@ -15,6 +15,7 @@ use super::redaction::{redact_token, returns_token};
 use super::renewable::Renewable;
 use super::request::{Digest, ProxyRequest, RevocationTarget, header_namespace};
 use super::single_flight::FlightGuard;
+use super::static_secrets::Lookup;
 use super::{Proxy, SharedCache};
 use crate::client::forward::{Passed, PassedAnswer, PassedBody, TransportError};
 use holdfast_base::limits::agent as limits;
@@ -73,24 +74,31 @@ impl Proxy {
         let answer = match buffer_body(body).await {
             Err(error) => return error_response(StatusCode::BAD_REQUEST, &format!("failed to read the body: {error}")),
             Ok((first, Some(rest))) => {
-                let body = PassedBody::Parts(chain_body(first, rest));
-                let request = Passed { method: head.method, path: target, headers, body };
-                self.shared.client.pass(request).await.map(to_client_response)
+                let asked = ProxyRequest { method: head.method, target, headers, token, body: Bytes::new() };
+                let request = Passed { body: PassedBody::Parts(chain_body(first, rest)), ..to_proxied_request(&asked) };
+                let answer = self.shared.client.pass(request).await.map(to_client_response);
+                self.forget_written(&asked);
+                answer
             }
             Ok((body, None)) => {
                 // The body is sent as a whole, so the client library sets the length.
                 headers.remove(header::CONTENT_LENGTH);
-                let asked = ProxyRequest { method: head.method, target, headers, token, body };
-                match &self.cache {
-                    Some(store) => {
-                        let asked = Arc::new(asked);
-                        let answer = self.serve_with_cache(store, &asked, login.is_some()).await;
-                        if let Ok(answer) = &answer {
-                            self.recheck_after_refusal(store, &asked, answer.status()).await;
-                        }
+                let asked = Arc::new(ProxyRequest { method: head.method, target, headers, token, body });
+                // The templates have their own subscription, which may be ahead of the cache's.
+                match if is_own { Lookup::NotCached } else { self.find_static_secret(&asked) } {
+                    Lookup::Hit(answer) => {
+                        self.metrics.hit.increment();
+                        Ok(answer)
+                    }
+                    Lookup::Miss(miss) => match self.send_buffered(&asked, login.is_some()).await {
+                        Ok(answer) => self.keep_static_secret(miss, mark_cache_miss(answer)).await,
+                        broken => broken,
+                    },
+                    Lookup::NotCached => {
+                        let answer = self.send_buffered(&asked, login.is_some()).await;
+                        self.forget_written(&asked);
                         answer
                     }
-                    None => self.shared.client.pass(to_proxied_request(&asked)).await.map(to_client_response),
                 }
             }
         };
@@ -111,6 +119,20 @@ impl Proxy {
             }
             Err(broken) => self.bad_gateway_response(&broken),
         }
+    }
+
+    /// `is_own`: whether the request uses the agent's own token.
+    async fn send_buffered(
+        self: &Arc<Self>,
+        asked: &Arc<ProxyRequest>,
+        is_own: bool,
+    ) -> Result<Response<ProxyBody>, TransportError> {
+        let Some(store) = &self.cache else {
+            return self.shared.client.pass(to_proxied_request(asked)).await.map(to_client_response);
+        };
+        let answer = self.serve_with_cache(store, asked, is_own).await?;
+        self.recheck_after_refusal(store, asked, answer.status()).await;
+        Ok(answer)
     }
 
     fn bad_gateway_response(&self, broken: &TransportError) -> Response<ProxyBody> {

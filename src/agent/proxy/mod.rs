@@ -3,8 +3,8 @@
 //!
 //! [`listener`] accepts connections, [`forward`] forwards requests, and [`agent_api`] answers those for the agent itself.
 //! [`request`] compares requests and finds which tokens and leases they end, [`renewable`] reads the answers, [`cache`]
-//! stores them, [`renew`] keeps them alive, and [`persist`] saves them over a restart. Data without a lease, such as
-//! that of KV, is never cached.
+//! stores them, [`renew`] keeps them alive, and [`persist`] saves them over a restart. [`static_secrets`] caches KV
+//! secrets.
 
 mod agent_api;
 mod body;
@@ -19,6 +19,7 @@ mod renew;
 mod renewable;
 mod request;
 mod single_flight;
+mod static_secrets;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
@@ -31,6 +32,7 @@ use self::metrics::ProxyMetrics;
 pub use self::persist::SavedToken;
 use self::persist::Writer;
 use self::single_flight::SingleFlight;
+use self::static_secrets::StaticSecrets;
 use super::{AgentContext, Login, TaskResult};
 use holdfast_base::limits::agent as limits;
 use holdfast_base::sync::Mutex;
@@ -43,6 +45,7 @@ pub struct Proxy {
     config: Arc<AgentConfig>,
     /// `None` without a `cache` stanza.
     cache: Option<SharedCache>,
+    static_secrets: Option<StaticSecrets>,
     metrics: ProxyMetrics,
     throttle: LogThrottle,
     /// Whether all listeners are bound.
@@ -69,7 +72,8 @@ impl Proxy {
             changed: Notify::new(),
         });
         let (figures, throttle, listens) = (ProxyMetrics::default(), LogThrottle::default(), watch::Sender::new(false));
-        Arc::new(Proxy { shared, config, cache, metrics: figures, throttle, listening: listens })
+        let static_secrets = config.static_cache.map(StaticSecrets::new);
+        Arc::new(Proxy { shared, config, cache, static_secrets, metrics: figures, throttle, listening: listens })
     }
 
     /// Serves all listeners and renews the cached entries, until the agent is stopped.
@@ -90,6 +94,7 @@ impl Proxy {
         if self.cache.is_some() {
             tasks.spawn(renew::run_renewals(Arc::clone(&self)));
         }
+        tasks.spawn(Arc::clone(&self).follow_static_secrets());
         tasks.spawn(watch_agent_token(Arc::clone(&self)));
         let writer = Writer::new(&self).map(|writer| tokio::spawn(writer.run_until_stopped()));
         self.shared.stop.wait().await;

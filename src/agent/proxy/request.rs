@@ -62,6 +62,11 @@ impl ProxyRequest {
         percent_decode_str(path).decode_utf8_lossy()
     }
 
+    /// Returns the decoded path after the namespace of the header.
+    pub fn whole_path(&self) -> String {
+        join_namespace(&header_namespace(&self.headers), &self.full_path())
+    }
+
     /// Returns the namespace from the header and from the path before `sys` or `auth`, without slashes around it.
     pub fn namespace(&self) -> String {
         let name = &header_namespace(&self.headers);

@@ -2,23 +2,18 @@
 //! is about to expire, if it answers the same request.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pem::Pem;
-use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate, X509CertificationRequest};
+use serde_json::{Value as Json, json};
+use sha2::{Digest, Sha256};
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::response::{SHORTEST, make_record};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::text::pem::{blocks, encode, is_private_key};
-use holdfast_base::text::split_list;
 use holdfast_config::template::Value;
-
-/// The arguments that list the names of a certificate.
-const NAME_ARGUMENTS: [&str; 4] = ["common_name", "alt_names", "ip_sans", "uri_sans"];
-
-/// A server may date a certificate back by this time, against wrong clocks.
-const BACKDATING: Duration = Duration::from_secs(60);
 
 pub struct Certificate {
     /// The value that `pkiCert` returns.
@@ -33,24 +28,33 @@ pub struct Leaf {
     key: Option<Pem>,
 }
 
-/// Returns the certificate of a file, if it is certain that `arguments` ask for one like it.
-pub fn find_in_file(file: &[u8], arguments: &BTreeMap<String, String>) -> Option<Leaf> {
-    let leaf = Leaf::find(file)?;
-    let parsed = parse(&leaf.certificate)?;
-    let wanted = NAME_ARGUMENTS.iter().filter_map(|name| arguments.get(*name)).flat_map(|names| split_list(names));
-    let (wanted, found): (BTreeSet<String>, _) = (wanted.map(str::to_lowercase).collect(), list_names(&parsed));
-    let fits = |(name, value): (&String, &String)| match name.as_str() {
-        "csr" => has_key_of_request(&parsed, value),
-        "ttl" => holdfast_base::duration::parse(value).is_some_and(|ttl| {
-            seconds(parsed.validity().not_after.timestamp() - parsed.validity().not_before.timestamp())
-                <= ttl.saturating_add(BACKDATING)
-        }),
-        name => NAME_ARGUMENTS.contains(&name),
-    };
-    // A signing request has names of its own, and its key stays with its owner.
-    let is_complete =
-        if arguments.contains_key("csr") { wanted.is_subset(&found) } else { wanted == found && leaf.key.is_some() };
-    (is_complete && arguments.iter().all(fits)).then_some(leaf)
+/// Returns the file beside a destination that says which request has made each of its certificates. It has no secret.
+pub fn receipts_path(destination: &Path) -> PathBuf {
+    destination.with_file_name(format!(".{}.pki", destination.file_name().unwrap_or_default().to_string_lossy()))
+}
+
+pub fn request_id(path: &str, arguments: &BTreeMap<String, String>) -> String {
+    hex::encode(Sha256::digest(json!([path, arguments]).to_string()))
+}
+
+/// Returns the entry of that file for a value of `pkiCert`.
+pub fn receipt(value: &Json) -> Json {
+    json!({ "certificate": value["Cert"], "ca_chain": value["CAChain"], "has_key": value["Key"] != "" })
+}
+
+/// Returns the certificate of a file and its CAs, if the request with this id has made it.
+pub fn find_in_file(file: &[u8], receipts: &[u8], id: &str) -> Option<(Leaf, String)> {
+    let (leaf, receipt) = (Leaf::find(file)?, serde_json::from_slice::<Json>(receipts).ok()?.get_mut(id)?.take());
+    let issued = Leaf::find(receipt["certificate"].as_str()?.as_bytes())?;
+    let chain = receipt["ca_chain"].as_array()?.iter().filter_map(Json::as_str).collect();
+    (issued.certificate == leaf.certificate && receipt["has_key"] == leaf.key.is_some()).then_some((leaf, chain))
+}
+
+/// Returns the serial number of the first CA of a chain, as the API shows it.
+pub fn issuer_serial(chain: &str) -> Option<String> {
+    let issuer = pem::parse(chain).ok()?;
+    let number = parse(&issuer)?.raw_serial_as_string();
+    Some(number.strip_prefix("00:").unwrap_or(&number).to_string())
 }
 
 impl Leaf {
@@ -64,19 +68,6 @@ impl Leaf {
             }
             _ => None,
         }
-    }
-
-    /// Returns whether the first CA of `chain` has issued the certificate. Two mounts may have CAs of one name.
-    pub fn is_issued_by(&self, chain: &str) -> bool {
-        let Ok(issuer) = pem::parse(chain) else { return false };
-        let (Some(leaf), Some(issuer)) = (parse(&self.certificate), parse(&issuer)) else { return false };
-        let authority = leaf.extensions().iter().find_map(|extension| match extension.parsed_extension() {
-            ParsedExtension::AuthorityKeyIdentifier(authority) => authority.key_identifier.as_ref(),
-            _ => None,
-        });
-        issuer.extensions().iter().any(|extension| {
-            matches!(extension.parsed_extension(), ParsedExtension::SubjectKeyIdentifier(id) if Some(id) == authority)
-        })
     }
 
     /// Returns `None` if the certificate has expired or is about to.
@@ -103,28 +94,6 @@ fn distinct<'a>(blocks: impl Iterator<Item = &'a Pem>) -> Vec<&'a Pem> {
     blocks.filter(|block| seen.insert(block.contents())).collect()
 }
 
-/// Returns the common name and the alternative names, in lower case.
-fn list_names(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
-    let common = certificate.subject().iter_common_name().filter_map(|name| name.as_str().ok()).map(str::to_lowercase);
-    let others = certificate.subject_alternative_name().ok().flatten().into_iter();
-    let others = others.flat_map(|names| &names.value.general_names).map(|name| match name {
-        GeneralName::DNSName(text) | GeneralName::RFC822Name(text) | GeneralName::URI(text) => text.to_lowercase(),
-        GeneralName::IPAddress(bytes) => {
-            let address = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-            let address = address.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
-            address.map(|address| address.to_string()).unwrap_or_default()
-        }
-        other => other.to_string(),
-    });
-    common.chain(others).collect()
-}
-
-fn has_key_of_request(certificate: &X509Certificate<'_>, request: &str) -> bool {
-    let Ok(request) = pem::parse(request) else { return false };
-    X509CertificationRequest::from_der(request.contents())
-        .is_ok_and(|(_, request)| request.certification_request_info.subject_pki.raw == certificate.public_key().raw)
-}
-
 fn seconds(number: i64) -> Duration {
     Duration::from_secs(u64::try_from(number).unwrap_or(0))
 }
@@ -143,33 +112,25 @@ mod tests {
     #[test]
     fn a_file_answers_only_the_request_that_made_it() {
         let key = rcgen::KeyPair::generate().unwrap();
-        let mut params = rcgen::CertificateParams::new(["a.example", "10.0.0.1"].map(String::from)).unwrap();
-        params.distinguished_name.push(rcgen::DnType::CommonName, "a.example");
+        let mut params = rcgen::CertificateParams::new(["a.example".to_string()]).unwrap();
         params.not_before = rcgen::date_time_ymd(2026, 1, 1);
         params.not_after = rcgen::date_time_ymd(2026, 1, 11);
         let certificate = params.self_signed(&key).unwrap().pem();
         let file = format!("key: {}\ncert:\n{certificate}{certificate}", key.serialize_pem());
-        let find = |file: &str, changes: &[(&str, &str)]| {
-            let arguments = [("common_name", "A.example"), ("ip_sans", "10.0.0.1")].iter().chain(changes);
-            find_in_file(
-                file.as_bytes(),
-                &arguments.map(|(name, value)| (name.to_string(), value.to_string())).collect(),
-            )
-        };
+        let arguments = |name: &str| BTreeMap::from([("common_name".to_string(), name.to_string())]);
+        let id = request_id("pki/issue/web", &arguments("a"));
+        let receipts =
+            json!({ id.clone(): receipt(&json!({ "Cert": certificate, "Key": "secret", "CAChain": [] })) }).to_string();
+        assert!(!receipts.contains("secret"));
+        let find = |file: &str, id: &str| find_in_file(file.as_bytes(), receipts.as_bytes(), id);
         let at = |day: i64| UnixTime((1_767_225_600 + day * 86400) * 1_000_000_000);
-        let good_for = |day| Some(find(&file, &[("ttl", "240h")])?.with_chain("", at(day))?.good_for);
+        let good_for = |day| Some(find(&file, &id)?.0.with_chain("", at(day))?.good_for);
         assert_eq!([good_for(0), good_for(9)], [Some(Duration::from_secs(9 * 86400)), None]);
-        for change in [
-            ("common_name", "b.example"),
-            ("alt_names", "b.example"),
-            ("ip_sans", ""),
-            ("ttl", "1h"),
-            ("user_ids", "b"),
-        ] {
-            assert!(find(&file, &[change]).is_none(), "{change:?}");
+        for other in [request_id("pki/issue/client", &arguments("a")), request_id("pki/issue/web", &arguments("b"))] {
+            assert!(find(&file, &other).is_none());
         }
-        assert!(find(&certificate, &[]).is_none(), "no key");
+        assert!(find(&certificate, &id).is_none(), "no key");
         let other = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
-        assert!(find(&(file + &other), &[]).is_none(), "two certificates");
+        assert!(find(&(key.serialize_pem() + &other), &id).is_none(), "another certificate");
     }
 }

@@ -24,6 +24,18 @@ pub struct FetchedData {
     pub next: RefreshAction,
     /// Time until the next action.
     pub after: Duration,
+    pub origin: Origin,
+}
+
+/// Decides when data may be read again before it is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Origin {
+    /// A KV secret or a list. Events tell of its changes.
+    Kv,
+    /// Another request that changes nothing and has no lease.
+    Plain,
+    /// Each request creates something.
+    Issued,
 }
 
 /// The reason why there is no answer. The text is for the log and contains no secret.
@@ -75,14 +87,26 @@ pub async fn fetch(
                 // Many writes have no answer. `with` then skips its block.
                 None => {
                     let (value, mark) = (Value::Nil, Json::Null);
-                    return Ok(FetchedData { value, mark, next: RefreshAction::Fetch, after: times.every });
+                    return Ok(FetchedData {
+                        value,
+                        mark,
+                        next: RefreshAction::Fetch,
+                        after: times.every,
+                        origin: Origin::Issued,
+                    });
                 }
             }
         }
         Query::List(path) => {
             let listed = list_secrets(client, path).await?;
             let value = response::list_to_value(listed.as_ref());
-            return Ok(FetchedData { mark: value.to_json(), value, next: RefreshAction::Fetch, after: times.every });
+            return Ok(FetchedData {
+                mark: value.to_json(),
+                value,
+                next: RefreshAction::Fetch,
+                after: times.every,
+                origin: Origin::Kv,
+            });
         }
         Query::Certificate(path, arguments) => return issue_certificate(client, path, arguments, files).await,
         Query::File(path) => {
@@ -91,12 +115,24 @@ pub async fn fetch(
                 return Err(format!("the file is longer than {} MiB", SOURCE_MAX >> 20).into());
             }
             let (mark, value) = (json!(hex::encode(&bytes)), Value::of_bytes(bytes.to_vec()));
-            return Ok(FetchedData { value, mark, next: RefreshAction::Fetch, after: FILE_LOOK });
+            return Ok(FetchedData {
+                value,
+                mark,
+                next: RefreshAction::Fetch,
+                after: FILE_LOOK,
+                origin: Origin::Plain,
+            });
         }
         Query::Plugin(program, arguments) => {
             let output = plugin::run(runtime, program, arguments, plugin::DEADLINE).await?;
             let (mark, value) = (json!(hex::encode(&output)), Value::of_bytes(output));
-            return Ok(FetchedData { value, mark, next: RefreshAction::Fetch, after: times.every });
+            return Ok(FetchedData {
+                value,
+                mark,
+                next: RefreshAction::Fetch,
+                after: times.every,
+                origin: Origin::Plain,
+            });
         }
     };
     for warning in secret.warnings() {
@@ -104,7 +140,12 @@ pub async fn fetch(
     }
     let (next, after) = response::plan_refresh(&secret, runtime.clock.now(), times);
     let mark = json!([secret.lease_id, secret.data, secret.auth.as_ref().map(|auth| &auth.accessor)]);
-    Ok(FetchedData { value: response::secret_to_value(&secret), mark, next, after })
+    let origin = match query {
+        Query::Read(_) if secret.mount_type == "kv" => Origin::Kv,
+        Query::Read(_) if secret.lease_id.is_empty() && secret.auth.is_none() => Origin::Plain,
+        _ => Origin::Issued,
+    };
+    Ok(FetchedData { value: response::secret_to_value(&secret), mark, next, after, origin })
 }
 
 /// Renews a lease. Returns its new duration.
@@ -174,12 +215,14 @@ async fn issue_certificate(
         value: found.value,
         next: RefreshAction::Fetch,
         after: found.good_for,
+        origin: Origin::Issued,
     };
     for file in files {
-        let text = disk.read_if_exists(file).await.ok().flatten().unwrap_or_default();
-        if let Some(found) = certificate::find_in_file(&text, arguments)
-            && let Some(chain) = read_issuer_chain(client, path).await
-            && found.is_issued_by(&chain)
+        let text = disk.read(file).await.unwrap_or_default();
+        let receipts = disk.read(&certificate::receipts_path(file)).await.unwrap_or_default();
+        if let Some((found, chain)) =
+            certificate::find_in_file(&text, &receipts, &certificate::request_id(path, arguments))
+            && has_issuer(client, path, &chain).await == Some(true)
             && let Some(found) = found.with_chain(&chain, clock.now())
         {
             return Ok(held(found));
@@ -192,13 +235,13 @@ async fn issue_certificate(
     found.map(held).ok_or_else(|| format!("{path:?} returned no certificate").into())
 }
 
-/// Returns the CAs of the issuer that `path` names, or of the mount's default issuer. A file may have only some of them.
-async fn read_issuer_chain(client: &Client, path: &str) -> Option<String> {
+/// Returns whether the mount of `path` still has the first CA of `chain`. It may have been created anew.
+async fn has_issuer(client: &Client, path: &str, chain: &str) -> Option<bool> {
     let (front, _) = path.rsplit_once("/issue/").or_else(|| path.rsplit_once("/sign/"))?;
-    let path =
-        if front.contains("/issuer/") { format!("{front}/json") } else { format!("{front}/issuer/default/json") };
-    let data = client.logical(ApiRequest::get(path)).await.ok()??.data?;
-    Some(join_fields(&data, ["certificate", "ca_chain"]))
+    let mount = front.rsplit_once("/issuer/").map_or(front, |(mount, _)| mount);
+    let (listed, serial) =
+        (client.logical(ApiRequest::list(format!("{mount}/issuers"))).await.ok()??, certificate::issuer_serial(chain)?);
+    Some(listed.get("key_info")?.as_object()?.values().any(|issuer| issuer["serial_number"] == *serial))
 }
 
 /// Joins the texts and lists of texts in these fields.

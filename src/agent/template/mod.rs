@@ -22,10 +22,13 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value as Json;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 
-use self::fetch::{FetchError, FetchedData};
+use self::fetch::{FetchError, FetchedData, Origin};
 use self::response::{RefreshAction, RefreshSettings, SHORTEST};
+use super::events::{self, Notice};
+use super::files::{self, FileAccess};
 use super::{AgentContext, TaskResult};
 use crate::client::Client;
 use holdfast_base::runtime::{Entropy, Pool};
@@ -39,6 +42,12 @@ pub type Variables = Option<Arc<BTreeMap<String, String>>>;
 
 /// The first and the longest pause after failures.
 const BACKOFF: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(60)];
+
+/// After an event, each agent waits a random part of this time, so that they do not all read at once.
+const EVENT_SPREAD: Duration = Duration::from_millis(400);
+
+/// Number of events that may wait for the end of a rendering.
+const EVENTS_WAITING: usize = 4096;
 
 /// Renders the files of the `template` stanzas, and renders them again when their secrets change.
 pub async fn run(shared: AgentContext, config: Arc<AgentConfig>) -> TaskResult {
@@ -76,7 +85,7 @@ pub async fn check(shared: &AgentContext, config: &AgentConfig) -> TaskResult {
 /// Returns the permissions of a new destination without `perms`.
 fn default_mode(shared: &AgentContext) -> Result<u32, String> {
     const VARIABLE: &str = "HOLDFAST_TEMPLATE_PERMS";
-    let usual = super::files::default_mode();
+    let usual = files::default_mode();
     let Some(text) = shared.environment.get(VARIABLE).filter(|text| !text.is_empty()) else { return Ok(usual) };
     let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777);
     mode.ok_or_else(|| format!("{VARIABLE}: expected octal permissions such as 0640, got {text:?}"))
@@ -180,6 +189,10 @@ struct QueryState {
     /// Time of the next action (by the boot clock).
     due: Duration,
     failures: u32,
+    /// `None` until the first answer.
+    origin: Option<Origin>,
+    /// Whether the data may have changed during the request that is in progress.
+    is_outdated: bool,
 }
 
 struct Renderer {
@@ -200,6 +213,7 @@ struct Renderer {
     retries: u32,
     exits_on_failure: bool,
     exits_when_done: bool,
+    follows_events: bool,
 }
 
 impl Renderer {
@@ -224,6 +238,7 @@ impl Renderer {
             retries: config.vault.retries,
             exits_on_failure: all.exit_on_retry_failure,
             exits_when_done: config.exit_after_auth,
+            follows_events: all.instant_updates && !config.exit_after_auth,
         }
     }
 
@@ -233,6 +248,12 @@ impl Renderer {
 
     async fn run(mut self) -> TaskResult {
         let (mut number, mut client) = (0, self.shared.client.clone());
+        let ((sender, mut notices), mut subscription) = (mpsc::channel(EVENTS_WAITING), JoinSet::new());
+        if self.follows_events {
+            let pass_on = move |notice| matches!(notice, Notice::Heartbeat) || sender.try_send(notice).is_ok();
+            subscription.spawn(events::follow(self.shared.clone(), pass_on));
+        }
+        let mut reloads = self.shared.reloads.clone();
         while let Some(login) = self.shared.token().await {
             if login.number != number {
                 self.refetch_all();
@@ -274,6 +295,16 @@ impl Renderer {
                         self.handle_failure(&reason)?;
                     }
                 }
+                Ok(()) = reloads.changed() => {
+                    self.jobs.iter_mut().for_each(|job| job.needs_comparison = true);
+                    self.refresh_early(Duration::ZERO, |_, origin| origin.is_none_or(|origin| origin <= Origin::Plain));
+                }
+                Some(notice) = notices.recv() => {
+                    self.apply_notice(&notice);
+                    while let Ok(notice) = notices.try_recv() {
+                        self.apply_notice(&notice);
+                    }
+                }
                 () = tokio::time::sleep(pause) => {}
             }
         }
@@ -282,6 +313,31 @@ impl Renderer {
             let _ = command.await;
         }
         Ok(())
+    }
+
+    fn apply_notice(&mut self, notice: &Notice) {
+        let namespace = self.shared.client.config().namespace.clone().unwrap_or_default();
+        let pause = EVENT_SPREAD.mul_f64(self.shared.runtime.entropy.random_below(1000) as f64 / 1000.0);
+        self.refresh_early(pause, |query, origin| {
+            let (Query::Read(path) | Query::List(path)) = query else { return false };
+            match notice {
+                Notice::Opened => origin.is_none_or(|origin| origin == Origin::Kv),
+                Notice::Changed(secret) => secret
+                    .affects(&[&namespace, path.trim_start_matches('/')].concat(), matches!(query, Query::List(_))),
+                Notice::Heartbeat | Notice::Closed => false,
+            }
+        });
+    }
+
+    /// Makes the chosen data due after `pause`.
+    fn refresh_early(&mut self, pause: Duration, is_chosen: impl Fn(&Query, Option<Origin>) -> bool) {
+        let due = self.now() + pause;
+        for (_, entry) in self.entries.iter_mut().filter(|(query, entry)| is_chosen(query, entry.origin)) {
+            match entry.due {
+                Duration::MAX => entry.is_outdated = true,
+                _ => entry.due = entry.due.min(due),
+            }
+        }
     }
 
     /// Returns the time until the next action.
@@ -423,6 +479,8 @@ impl Renderer {
                 next: RefreshAction::Fetch,
                 due: now,
                 failures: 0,
+                origin: None,
+                is_outdated: false,
             };
             self.entries.entry(missing.clone()).or_insert_with(new);
             self.jobs[at].waits = Some(missing);
@@ -451,6 +509,7 @@ impl Renderer {
         if output::write(&self.shared.runtime, template, text.clone(), default_mode(&self.shared)?).await? {
             tracing::info!("wrote {}", template.destination.display());
             has_changed = true;
+            self.write_receipts(&self.jobs[at], &template.destination).await;
         }
         // A command that several templates share runs once.
         if let Some(command) =
@@ -460,6 +519,27 @@ impl Renderer {
         }
         self.jobs[at].written = Some(text);
         Ok(())
+    }
+
+    fn write_receipts(&self, job: &RenderJob, destination: &Path) -> impl Future<Output = ()> + use<> {
+        let receipts = job.used.iter().filter_map(|query| {
+            let Query::Certificate(path, arguments) = query else { return None };
+            Some((
+                certificate::request_id(path, arguments),
+                certificate::receipt(&self.entries.get(query)?.fingerprint),
+            ))
+        });
+        let (receipts, runtime) = (serde_json::Map::from_iter(receipts), self.shared.runtime.clone());
+        let (path, access) =
+            (certificate::receipts_path(destination), FileAccess { default_mode: 0o644, ..FileAccess::default() });
+        async move {
+            if !receipts.is_empty()
+                && let Err(error) =
+                    files::write(&runtime, &path, Json::Object(receipts).to_string().into(), &access).await
+            {
+                tracing::warn!(%error, "could not write {}: the next start asks for a new certificate", path.display());
+            }
+        }
     }
 
     /// Sends the variables when all are rendered, and again after changes. Variables that change together are sent
@@ -523,14 +603,19 @@ impl Renderer {
         for job in self.jobs.iter_mut().filter(|job| job.used.contains(query)) {
             job.needs_comparison = true;
         }
+        let is_outdated = std::mem::take(&mut entry.is_outdated);
         match step {
             Ok(RefreshResult::Renewed(next, after)) => {
                 (entry.next, entry.due, entry.failures) = (next, now + after.mul_f64(early).max(SHORTEST), 0);
             }
             Ok(RefreshResult::Fetched(fetched)) => {
-                let FetchedData { value, mark, next, after } = fetched;
+                let FetchedData { value, mark, next, after, origin } = fetched;
                 let after = if after > self.times.every { after.mul_f64(early) } else { after };
                 (entry.next, entry.due, entry.failures) = (next, now + after.max(SHORTEST), 0);
+                entry.origin = Some(origin);
+                if is_outdated && origin != Origin::Issued {
+                    entry.due = now;
+                }
                 if entry.value.is_some() && entry.fingerprint == mark {
                     return Ok(());
                 }
@@ -555,7 +640,7 @@ impl Renderer {
                     return Err(format!("{reason} (after {} attempts)", entry.failures + 1));
                 }
                 tracing::warn!("{reason}, will retry");
-                entry.due = now + backoff(&self.shared, entry.failures);
+                entry.due = now + backoff(&self.shared, if is_outdated { 0 } else { entry.failures });
                 entry.failures += 1;
             }
         }

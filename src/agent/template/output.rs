@@ -8,10 +8,10 @@ use bytes::Bytes;
 
 use crate::agent::StopSignal;
 use crate::agent::files::{self, FileAccess};
-use holdfast_backend::token::role::matches_glob;
 use holdfast_base::runtime::child::Child;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::{Pool, Runtime, real};
+use holdfast_base::text::glob::matches_glob;
 use holdfast_config::agent::{Command, Template};
 use holdfast_config::template::ExtraFile;
 
@@ -33,7 +33,7 @@ pub async fn write(runtime: &Runtime, template: &Template, text: Bytes, default_
         make_directories(runtime, path).await.map_err(shown)?;
     }
     let mut access = FileAccess { user: None, group: None, ..wanted };
-    if let Some(old) = old {
+    if let Some(old) = old.filter(|_| runtime.disk.has_permissions()) {
         // Users who could read the old file can also read the new one.
         let from = path.clone();
         let look = move || Ok((real::file_mode(&from)?, real::owner_to_keep(&from)?));

@@ -14,6 +14,7 @@ pub mod data;
 pub mod debug;
 pub mod diagnose;
 mod dr_token;
+pub mod events;
 pub mod generate_config;
 pub mod generate_root;
 pub(super) mod incident;
@@ -89,6 +90,9 @@ pub(crate) enum ProgramCommand {
     Auth(auth::Auth),
     /// Collect a server's diagnostic data in one archive.
     Debug(Box<debug::Debug>),
+    /// Follow changes of secrets.
+    #[command(subcommand)]
+    Events(events::Events),
     /// Interact with the key-value store.
     #[command(subcommand)]
     Kv(kv::Kv),
@@ -170,6 +174,7 @@ pub(crate) async fn execute(context: &Context, command: ProgramCommand) -> Outco
         ProgramCommand::Audit(audit) => audit::run(context, audit).await,
         ProgramCommand::Auth(auth) => auth::run(context, auth).await,
         ProgramCommand::Debug(args) => debug::run(context, *args).await,
+        ProgramCommand::Events(events) => events::run(context, events).await,
         ProgramCommand::Kv(kv) => kv::run(context, kv).await,
         ProgramCommand::Lease(lease) => lease::run(context, lease).await,
         ProgramCommand::Migrate(migrate) => migrate::run(context, migrate).await,

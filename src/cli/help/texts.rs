@@ -421,6 +421,21 @@ const PROGRAM: &[CommandHelp] = &[
         &[("Print it", "print token")],
     ),
     help_entry(
+        "events",
+        "Follows changes of KV secrets (preview).",
+        &[("Print all changes", "events subscribe 'kv*'")],
+    ),
+    help_entry(
+        "events subscribe",
+        "Prints a line of JSON for each change of a KV secret that your policies let you subscribe to (preview). The argument is \
+         the type of the events; * stands for any text. If the server ends the subscription, the exit code is 1: you may have \
+         missed changes from then on.",
+        &[
+            ("New versions", "events subscribe kv-v2/data-write"),
+            ("All changes of one secret", "events subscribe -filter='data_path == secret/data/app' 'kv*'"),
+        ],
+    ),
+    help_entry(
         "monitor",
         "Prints new log lines of the server until the server is sealed or you stop the command. The level applies to this \
          command only; the server's own log does not change.",

@@ -87,7 +87,10 @@ fn serve(node: &Node, root: &str, resolver: u16) {
     write("pki/root/generate/internal", json!({ "common_name": "Root", "key_type": "ec", "ttl": "8000h" }));
     write("pki/roles/web", json!({ "allowed_domains": "example.com", "allow_subdomains": true, "key_type": "any" }));
     write("pki/config/cluster", json!({ "path": format!("{}/v1/pki", node.address()) }));
-    write("pki/config/acme", json!({ "enabled": true, "dns_resolver": format!("127.0.0.1:{resolver}") }));
+    write(
+        "pki/config/acme",
+        json!({ "enabled": true, "default_directory_policy": "sign-verbatim", "dns_resolver": format!("127.0.0.1:{resolver}") }),
+    );
 }
 
 #[test]

@@ -288,10 +288,10 @@ fn a_refused_change_of_a_static_role_says_what_may_last() {
     });
     let send = |method, body| setup.cluster.active().http(method, "aws/static-roles/app", &setup.cluster.root, body);
     let answer = send("POST", &role);
-    assert!(answer.status == 400 && answer.text().contains("one of them may be deleted"), "{}", answer.text());
+    assert!(answer.status == 503 && answer.text().contains("one of them may be deleted"), "{}", answer.text());
     assert_eq!(send("POST", &role).status, 200);
     let answer = send("DELETE", &Value::Null);
-    assert!(answer.status == 400 && answer.text().contains("a second try may have deleted it"), "{}", answer.text());
+    assert!(answer.status == 503 && answer.text().contains("goes on with the deletion"), "{}", answer.text());
     assert!(setup.moto.access_keys("app").is_empty());
 }
 
@@ -330,9 +330,12 @@ fn the_next_leader_cleans_up_after_a_killed_one() {
         poll_until("IAM has created three keys", 60, || (created.load(Ordering::SeqCst) == 3).then_some(()));
         setup.cluster.nodes[leader].kill();
     });
-    poll_until("the user and the key that no client got are deleted", 60, || {
-        (setup.moto.iam_users().len() == 3 && setup.moto.access_keys("app").is_empty()).then_some(())
+    poll_until("the user that no client got is deleted", 60, || (setup.moto.iam_users().len() == 3).then_some(()));
+    // IAM does not say who made a key, so it may be an operator's.
+    poll_until("the lost key of the static role is reported", 60, || {
+        setup.cluster.active().log().contains("may have left an access key").then_some(())
     });
+    assert_eq!(setup.moto.access_keys("app").len(), 1);
     let warning = poll_until("the lost root key is reported", 60, || {
         setup.cluster.active().get("aws/config/root", &root).json()["warnings"][0].as_str().map(String::from)
     });

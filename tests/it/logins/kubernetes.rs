@@ -128,7 +128,7 @@ async fn pods_log_in_at_a_real_cluster() {
         configure(json!({"issuer": issuer, "disable_iss_validation": false})).await;
         assert_eq!(begin("any", &for_cluster).await.is_ok(), fits, "{issuer}");
     }
-    configure(json!({"pem_keys": [cluster.key.public_key_pem()]})).await;
+    configure(json!({"pem_keys": [cluster.key.public_key_pem()], "disable_iss_validation": true})).await;
     assert!(begin("any", &for_cluster).await.is_ok());
     // Without a reviewer, the token reviews itself, which needs a right.
     configure(json!({"token_reviewer_jwt": ""})).await;

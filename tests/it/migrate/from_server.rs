@@ -51,6 +51,7 @@ fn check_whole_copy(old: &DevServer, requests: &str, lacking: &[&str]) {
         "by_hand database/config/main",
         "by_hand identity/oidc/key/",
         &format!("by_hand pki/issuer/{issuer}"),
+        "changed pki/roles/",
         "by_hand ssh/config/ca",
         "by_hand sys/audit",
         "by_hand sys/config/auditing/request-headers",

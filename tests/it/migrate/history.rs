@@ -20,7 +20,10 @@ fn old_logins_and_cross_signed_chains_work() {
     let example = Example::load("vault-history");
     let (cluster, report) = example.take_over("");
     assert_eq!(examples::findings(&report, "left_out"), [""; 0]);
-    assert_eq!(examples::findings(&report, "changed"), ["auth/gcp/role/app", "auth/kubernetes/config"]);
+    assert_eq!(
+        examples::findings(&report, "changed"),
+        ["pki/roles", "issuing/roles", "auth/cert/crls", "auth/gcp/role/app", "auth/kubernetes/config"]
+    );
     let node = cluster.active();
     example.assert_old_answers(node, 12);
     node.http("POST", "auth/token/renew-self", example.token("app"), &json!({})).ok();
@@ -120,16 +123,20 @@ fn a_copy_holds_back_only_the_affected_logins() {
     };
     let expected = [
         "left_out auth/cert/certs/web",
+        "changed auth/cert/crls/",
         "by_hand auth/cert/crls/old",
         "changed auth/kubernetes/config",
         "left_out auth/userpass/users/ann",
+        "changed database/config/",
         "left_out identity/entity-alias/auth/userpass/benjamin",
+        "changed issuing/roles/",
+        "changed pki/roles/",
     ];
     assert_eq!(copy("-dry-run", 3), expected);
     assert_eq!(copy("", 3), expected);
     assert_eq!(
         copy("-exclude=auth/cert/crls -exclude=identity/entity-alias/auth/userpass/benjamin", 0),
-        ["changed auth/kubernetes/config"]
+        ["changed auth/kubernetes/config", "changed database/config/", "changed issuing/roles/", "changed pki/roles/"]
     );
     assert_eq!(new.get("auth/ldap/config").ok()["data"]["use_pre111_group_cn_behavior"], true);
     assert_eq!(new.get("auth/github/map/users/member").ok()["data"]["value"], "reader");

@@ -61,7 +61,7 @@ async fn acme_and_revocation_lists_need_no_header() {
     let set_up = r#"[a] POST sys/mounts/pki {"type":"pki"} => 204
                     [a] POST pki/root/generate/internal {"common_name":"ca","key_type":"ec"} => 200
                     [a] POST pki/config/cluster {"path":"https://vault.test/v1/a/pki"} => 200
-                    [a] POST pki/config/acme {"enabled":true} => 200"#;
+                    [a] POST pki/config/acme {"enabled":true,"default_directory_policy":"sign-verbatim"} => 200"#;
     tree.check(&tree.root, set_up).await;
     let lines = "GET a/pki/acme/directory => 200 https://vault.test/v1/a/pki/acme/new-order
                  GET a/pki/acme/new-nonce => 204

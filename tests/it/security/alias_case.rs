@@ -89,7 +89,7 @@ fn a_restricted_alias_gets_no_twin() {
         assert!(staff.send("POST", "identity/entity-alias", &alias.to_string()).text().contains(reason), "{name}");
     }
     server.fill("DELETE identity/entity/name/Leaver", &mut Default::default());
-    assert_eq!(staff.log_in("leaver").status, 200);
+    assert_eq!(staff.log_in("leaver").status, 403, "the bar outlasts the entity");
 }
 
 #[test]

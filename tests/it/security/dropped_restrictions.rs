@@ -262,20 +262,20 @@ async fn a_quota_follows_its_mount_or_is_named() {
 }
 
 #[tokio::test]
-async fn a_move_names_only_the_rules_that_depend_on_its_path() {
-    for (denied, request, is_named) in [
-        ("a/kv/s", r#"sys/remount {"from":"a/kv","to":"a/new"}"#, true),
-        ("a/* a/kv2/s a/new/s b/kv/s", r#"sys/remount {"from":"a/kv","to":"a/new"}"#, false),
-        ("kv/*", r#"sys/mounts/kv/tune {"options":{"version":"2"}}"#, false),
+async fn only_a_rule_that_depends_on_the_path_refuses_a_move() {
+    const UPGRADE: &str = r#"sys/mounts/kv/tune {"options":{"version":"2"}}"#;
+    for (denied, request, answer) in [
+        ("a/kv/s", r#"sys/remount {"from":"a/kv","to":"a/new"}"#, "400 of the policy"),
+        ("a/kv/s a/new/s", r#"sys/remount {"from":"a/kv","to":"a/new"}"#, "200"),
+        ("a/* a/kv2/s a/new/s b/kv/s", r#"sys/remount {"from":"a/kv","to":"a/new"}"#, "200"),
+        ("kv/*", UPGRADE, "200"),
         // A rule for the new path can be incomplete: this one leaves `kv/metadata/s` open.
-        ("kv/s kv/data/s", r#"sys/mounts/kv/tune {"options":{"version":"2"}}"#, true),
-        // A child must not learn about the policies of the root.
-        ("a/kv/s", r#"a/sys/remount {"from":"kv","to":"new"}"#, false),
+        ("kv/s kv/data/s", UPGRADE, "400 kv/metadata/s"),
+        ("a/kv/s", r#"a/sys/remount {"from":"kv","to":"new"}"#, "400 would lift"),
     ] {
         let tree = Tree::start().await;
         tree.token("root", &Vec::from_iter(denied.split(' ').map(|path| (path, "deny")))).await;
-        let warnings = tree.ok(&format!("POST {request}")).await["warnings"].to_string();
-        assert_eq!(warnings.contains("of the policy"), is_named, "{denied}: {warnings}");
+        tree.check(&tree.root, &format!("POST {request} => {answer}")).await;
     }
 }
 

@@ -1,5 +1,7 @@
 //! Access ends when a request says so, and a restriction follows its person or object.
 
+use std::collections::BTreeSet;
+
 use holdfast_backend::logical::Operation::{Delete, Read, Update};
 use holdfast_backend::logical::{Error, Operation};
 use serde_json::{Value, json};
@@ -149,14 +151,19 @@ async fn a_change_waits_until_its_deny_has_a_counterpart() {
     let node = LocalNode::start().await;
     node.write("sys/mounts/a", json!({ "type": "kv" })).await;
     let entity = node.write("identity/entity", json!({ "name": "boss" })).await["id"].take();
+    let heir = node.write("identity/entity", json!({ "name": "heir" })).await["id"].take();
     let group = node.write("identity/group", json!({ "name": "ops" })).await["id"].take();
     let moved = |from: &str, to: &str| ("sys/remount", json!({ "from": from, "to": to }));
     for ((path, change), old, new) in [
         (moved("a", "b"), "a/prod/*", "b/prod/*"),
         (moved("b", "c"), "b*", "c/*"),
-        (moved("c", "d/e"), "+/prod", "d/+/prod"),
+        (moved("c", "d/e"), "+/prod", "d/e/prod"),
         (moved("d/e", "kv"), "sys/mounts/d/e", "sys/mounts/kv"),
-        (("sys/mounts/kv/tune", json!({ "options": { "version": "2" } })), "kv/prod/*", "kv/+/prod/*"),
+        (
+            ("sys/mounts/kv/tune", json!({ "options": { "version": "2" } })),
+            "kv/prod/*",
+            "kv/data/prod/* kv/metadata/prod/* kv/subkeys/prod/* kv/delete/prod/* kv/undelete/prod/* kv/destroy/prod/*",
+        ),
         (
             ("identity/entity", json!({ "id": entity, "name": "chief" })),
             "identity/entity/name/boss",
@@ -167,10 +174,18 @@ async fn a_change_waits_until_its_deny_has_a_counterpart() {
             "x/{{identity.groups.names.ops.id}}",
             "x/{{identity.groups.names.sre.id}}",
         ),
+        (
+            ("identity/entity/merge", json!({ "from_entity_ids": [entity], "to_entity_id": heir })),
+            "identity/entity/name/chief",
+            "identity/entity/name/heir",
+        ),
     ] {
-        write_rules(&node, "deny", &[old]).await;
-        assert!(refusal(&node, Update, path, change.clone()).await.contains("would lift"), "{old}");
-        write_rules(&node, "deny", &[old, new]).await;
+        // A grant of another policy may outrank a wider rule.
+        for wider in [old, "*", "kv/+/prod/*"] {
+            write_rules(&node, "deny", &Vec::from_iter(BTreeSet::from([old, wider]))).await;
+            assert!(refusal(&node, Update, path, change.clone()).await.contains("would lift"), "{old} {wider}");
+        }
+        write_rules(&node, "deny", &Vec::from_iter(new.split(' ').chain([old]))).await;
         node.write(path, change).await;
     }
 }
@@ -191,6 +206,43 @@ async fn a_limit_on_parameters_holds_at_the_aliases_of_its_path() {
         let answer = node.call(Update, &format!("transit/hmac/k/{algorithm}"), &token, data.clone()).await;
         assert_eq!(!matches!(answer, Err(Error::Denied(_))), is_allowed, "{algorithm} {data}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limit_holds_under_other_names_of_its_field_and_of_its_object() {
+    let node = LocalNode::start().await;
+    node.write("sys/mounts/transit", json!({ "type": "transit" })).await;
+    node.write("transit/keys/k", json!({ "type": "ecdsa-p256" })).await;
+    let id = node.write("identity/entity", json!({ "name": "ann" })).await["id"].take();
+    let by_id = format!("identity/entity/id/{}", id.as_str().expect("an id"));
+    for (ruled, limit, path, data) in [
+        (
+            "transit/sign/k",
+            "denied_parameters = { hash_algorithm = [] }",
+            "transit/sign/k/sha2-512",
+            json!({ "input": "" }),
+        ),
+        ("transit/hmac/k", "allowed_parameters = { input = [] }", "transit/hmac/k/sha2-512", json!({ "input": "" })),
+        ("sys/leases/revoke", r#"allowed_parameters = { lease_id = ["db/*"] }"#, "sys/revoke/x/y", json!({})),
+        (&by_id, "denied_parameters = { policies = [] }", "identity/entity/name/ann", json!({ "policies": "admin" })),
+        (&by_id, "denied_parameters = { policies = [] }", "identity/entity", json!({ "id": id, "policies": "admin" })),
+    ] {
+        let rules = format!(
+            r#"path "*" {{ capabilities = ["update"] }} path "{ruled}" {{ capabilities = ["update"] {limit} }}"#
+        );
+        let token = node.token_with_policy("limited", &rules).await;
+        assert!(matches!(node.call(Update, path, &token, data).await, Err(Error::Denied(_))), "{path}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_cannot_move_its_mount_away_from_a_deny_above() {
+    let node = LocalNode::start().await;
+    node.write("sys/namespaces/team", json!({})).await;
+    node.write("team/sys/mounts/kv", json!({ "type": "kv" })).await;
+    write_rules(&node, "deny", &["team/kv/prod/*"]).await;
+    let said = refusal(&node, Update, "team/sys/remount", json!({ "from": "kv", "to": "kv2" })).await;
+    assert!(said.contains("a namespace above") && !said.contains("prod"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

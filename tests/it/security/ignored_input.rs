@@ -118,7 +118,7 @@ fn checks_before_a_restart_and_an_upgrade_run_beside_the_server() {
     let cluster = start_with_mount("pki");
     let run = |line: &str| run(&cluster, &cluster.root, line);
     assert_eq!(run(&format!("operator validate-config -config={}", cluster.active().config_path().display())).0, 0);
-    save(&cluster, "wrong.hcl", "listener \"tcp\" {\n adress = \"a\"\n}");
+    save(&cluster, "wrong.hcl", "storage \"inmem\" {}\nlistener \"tcp\" {\n adress = \"a\"\n}");
     let (code, output) = run("operator validate-config -config=wrong.hcl");
     assert!(code == 1 && output.contains("wrong.hcl"), "{output}");
 

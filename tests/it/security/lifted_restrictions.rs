@@ -14,15 +14,18 @@ fn write_rule(cluster: &Cluster, name: &str, path: &str, capability: &str) {
 }
 
 #[test]
-fn the_commands_name_the_most_urgent_policies_and_count_the_others() {
+fn the_commands_refuse_to_lift_a_deny_and_count_the_grants_that_end() {
     let cluster = Cluster::start_ready(1);
     post(&cluster, "sys/mounts/kv", &json!({ "type": "kv" })).ok();
     (0..21).for_each(|number| write_rule(&cluster, &format!("app-{number}"), "kv/app/*", "read"));
-    write_rule(&cluster, "half-prepared", "kv/data/prod/*", "deny");
-    write_rule(&cluster, "settings", "sys/mounts/kv", "deny");
+    write_rule(&cluster, "prod", "kv/prod/*", "deny");
     write_rule(&cluster, "unrelated", "kv2/*", "deny");
-    assert_contains_all(&cluster.run_own_cli(0, "kv enable-versioning kv").1, &["half-prepared", "out 2 more"]);
-    assert_contains_all(&cluster.run_own_cli(0, "secrets move kv far").1, &["sys/mounts/kv", "out 3 more"]);
+    assert_contains_all(&cluster.run_own_cli(2, "kv enable-versioning kv").1, &["would lift", "kv/data/prod/*"]);
+    assert_contains_all(&cluster.run_own_cli(2, "secrets move kv far").1, &["would lift", "far/prod/*"]);
+    write_rule(&cluster, "prod", "sys/mounts/kv", "deny");
+    assert_contains_all(&cluster.run_own_cli(2, "secrets move kv far").1, &["would lift", "sys/mounts/far"]);
+    cluster.active().http("DELETE", "sys/policies/acl/prod", &cluster.root, &Value::Null).ok();
+    assert_contains_all(&cluster.run_own_cli(0, "secrets move kv far").1, &["app-1", "out 1 more"]);
 }
 
 #[test]

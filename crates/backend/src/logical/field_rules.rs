@@ -40,7 +40,9 @@ impl Field {
     pub(crate) fn trim(&self, given: &Value) -> Option<Value> {
         match given {
             _ if !self.is_trimmed => None,
-            Value::String(text) => Some(text.trim()).filter(|id| id.len() < text.len()).map(Value::from),
+            Value::String(text) => Some(text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}'))
+                .filter(|id| id.len() < text.len())
+                .map(Value::from),
             Value::Array(items) if items.iter().any(|item| self.trim(item).is_some()) => {
                 Some(items.iter().map(|item| self.trim(item).unwrap_or_else(|| item.clone())).collect())
             }

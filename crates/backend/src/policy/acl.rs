@@ -23,6 +23,7 @@ use crate::logical::Operation;
 use crate::logical::route::Field;
 use crate::logical::snapshot::read_parameter;
 use holdfast_base::runtime::UnixTime;
+use holdfast_base::text::glob::matches_glob;
 
 /// The merged rules of several policies. The default allows nothing.
 ///
@@ -30,7 +31,7 @@ use holdfast_base::runtime::UnixTime;
 /// the path without its trailing slash; the matching pattern with the highest [priority](Pattern::priority). Rules with
 /// the same path are merged over all policies, and `deny` in one of them wins. A `deny` on a pattern that does not
 /// apply is ignored.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Acl {
     root: bool,
     /// See [`Acl::below`].
@@ -83,12 +84,13 @@ pub struct Verdict {
     pub root: bool,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 struct Rule {
     capabilities: Capabilities,
     /// Boxed because few rules have any.
     parameters: Option<Box<Parameters>>,
     grants: Grants,
+    event_types: Vec<String>,
 }
 
 /// Has the arguments and the result of [`expand_rule_paths`].
@@ -202,6 +204,7 @@ impl Acl {
                 None => self.exact.entry(path.into()).or_default(),
             };
             merged.merge(rule.capabilities, Some(&*parameters));
+            merged.event_types.extend_from_slice(&rule.event_types);
             merged.grants.add(Grant { policy: source, capabilities: rule.capabilities });
         }
     }
@@ -355,6 +358,22 @@ impl Acl {
         let own = Verdict { allowed, sudo, root: false };
         let most = self.ceiling().map_or(own, |ceiling| ceiling.check_capability(ask, fields, Some(needed)));
         Verdict { allowed: allowed && most.allowed, sudo: sudo && most.sudo, root: false }
+    }
+
+    /// Returns whether the caller gets the events of this type about a path.
+    pub fn allows_event(&self, path: &str, event_type: &str) -> bool {
+        let covers = |rule: &Rule| {
+            rule.capabilities.has(Capability::Subscribe)
+                && rule.event_types.iter().any(|pattern| matches_glob(pattern, event_type))
+        };
+        self.root
+            || self.find_rule(path, Operation::Read).is_some_and(covers)
+                && self.ceiling().is_none_or(|ceiling| ceiling.allows_event(path, event_type))
+    }
+
+    /// Returns the number of patterns that a check may have to try.
+    pub fn pattern_count(&self) -> usize {
+        self.patterns.len()
     }
 
     pub(super) fn ceiling(&self) -> Option<&Acl> {
@@ -600,6 +619,7 @@ fn expand_templates(
 impl Rule {
     fn merge_rule(&mut self, other: &Rule) {
         self.merge(other.capabilities, other.parameters.as_deref());
+        self.event_types.extend_from_slice(&other.event_types);
         other.grants.iter().for_each(|grant| self.grants.add(grant));
     }
 

@@ -7,6 +7,7 @@ use super::acl::{Acl, AclRequest};
 use super::capability::Capability;
 use super::explanation::{MergedRule, restricts};
 use super::path::lowercase_segments;
+use super::synonyms::names_of_field;
 use crate::logical::route::Field;
 use crate::logical::{Operation, pattern};
 
@@ -254,10 +255,36 @@ pub(super) fn find_primary_limit(
         let is_exempt = rules.rule_matches(&other, operation, &lowercase_segments(path, caseless))
             || primary.alias.is_narrower && !acl.rule_matches(path, operation, &primary.path);
         let mut data = request.data.clone();
-        let options = primary.options.iter().filter(|(name, _)| limits.names(name));
-        data.extend(options.map(|(name, value)| (name.to_string(), value.as_str().into())));
+        for (name, value) in &primary.options {
+            let names = names_of_field(if *name == "id" { "lease_id" } else { name }, fields);
+            // The rest of a path stands for several fields.
+            let unnamed =
+                names.first().filter(|_| !limits.allowed.is_empty() && !primary.alias.path.contains("options..."));
+            data.extend(
+                names
+                    .iter()
+                    .find(|name| limits.names(name))
+                    .or(unnamed)
+                    .map(|name| (name.to_string(), value.as_str().into())),
+            );
+        }
         (!is_exempt && !limits.permit_fields(operation, &data, request.wrap_ttl, fields)).then_some(rule)
     })
+}
+
+/// Returns whether the rule of `other`, which is another path of a request's object, forbids a parameter of the request. As in
+/// [`find_denial`], a pattern that matches both paths does not count.
+pub fn exceeds_limit_of(acl: &Acl, request: &AclRequest<'_>, other: &str, caseless: &[usize]) -> bool {
+    let (rules, other) = acl.ignoring_case(other, caseless);
+    let is_own =
+        acl.is_root() || *other == *request.path || rules.rule_matches(&other, request.operation, request.path);
+    let limits = rules.merged_rule(&other, request.operation).filter(|_| !is_own).and_then(|rule| rule.parameters);
+    // These fields name the object here, as its path does there.
+    let mut data = request.data.clone();
+    data.retain(|name, value| {
+        name != "id" && !(name == "name" && value.as_str().is_some_and(|name| other.ends_with(name)))
+    });
+    limits.is_some_and(|limits| !limits.permit_fields(request.operation, &data, request.wrap_ttl, &[]))
 }
 
 /// Returns the rule that denies a primary path of a request.

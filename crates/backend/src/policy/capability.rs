@@ -17,7 +17,7 @@ pub enum Capability {
     Recover,
     /// List a folder together with its subfolders.
     Scan,
-    /// Exists in Vault; has no use in Holdfast.
+    /// Get the events of a path, if the rule also lists their type.
     Subscribe,
     /// Use root-protected paths.
     Sudo,

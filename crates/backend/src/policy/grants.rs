@@ -3,7 +3,7 @@
 use super::capability::{Capabilities, Capability};
 
 /// A policy of an [`Acl`](super::Acl).
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct PolicySource {
     pub name: String,
     /// Position of its [`PolicyLayer`](super::PolicyLayer); 0 is the token's namespace.
@@ -11,7 +11,7 @@ pub(super) struct PolicySource {
 }
 
 /// The capabilities that one policy gives in one rule.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Grant {
     /// Position among the policies of the ACL.
     pub policy: u32,
@@ -19,7 +19,7 @@ pub(super) struct Grant {
 }
 
 /// The grants of a rule, one for each policy, in the order of the policies.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Grants {
     /// Most rules come from one policy, and need no allocation.
     first: Option<Grant>,

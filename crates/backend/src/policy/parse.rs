@@ -38,6 +38,8 @@ pub struct PathRule {
     pub templated: bool,
     /// Time from which on the rule is ignored.
     pub expires: Option<UnixTime>,
+    /// Patterns of the types of events that the capability `subscribe` covers.
+    pub event_types: Vec<String>,
 }
 
 /// Why a policy is refused with status 400. The texts begin like Vault's.
@@ -143,7 +145,12 @@ fn parse_rule(block: &Block<'_>, is_json: bool, is_stored: bool) -> Result<PathR
         return Err(fail(format!("{KEY_FILTER} needs to be used on a path with the list capability")));
     }
     let expires = parse_expiration(body).map_err(fail)?;
-    Ok(PathRule { path: lowercase_policy_name(path), capabilities, parameters, templated, expires })
+    // Releases before 0.6.0 have stored any value there.
+    let event_types = match parse_strings(body, EVENT_TYPES) {
+        Err(_) if is_stored => Vec::new(),
+        parsed => parsed.map_err(fail)?,
+    };
+    Ok(PathRule { path: lowercase_policy_name(path), capabilities, parameters, templated, expires, event_types })
 }
 
 fn parse_capabilities(block: &Block<'_>) -> Result<Capabilities, String> {
@@ -292,6 +299,7 @@ fn wrong_type_message(item: &Item, expected: &str) -> String {
 
 const ALLOWED: &str = "allowed_parameters";
 const DENIED: &str = "denied_parameters";
+const EVENT_TYPES: &str = "subscribe_event_types";
 const PAGINATION_LIMIT: &str = "pagination_limit";
 const KEY_FILTER: &str = "list_scan_response_keys_filter_path";
 
@@ -307,7 +315,7 @@ const KEYS: &[&str] = &[
     "min_wrapping_ttl",
     "policy",
     "required_parameters",
-    "subscribe_event_types",
+    EVENT_TYPES,
 ];
 
 /// Keys that limit a rule, but are not supported yet. Ignoring them would grant more than the operator wrote,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use holdfast_base::cidr::Cidr;
 use holdfast_base::records::codec::{self, Record, UnreadableRecord};
 use holdfast_base::records::schema::{Kind, NAMESPACE_ROOT, key};
+use holdfast_base::text::glob::matches_glob;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
@@ -172,41 +173,9 @@ pub(super) fn matches_any_glob(patterns: &[String], text: &str) -> bool {
     patterns.iter().any(|pattern| matches_glob(pattern, text))
 }
 
-/// Returns whether the pattern matches; `*` stands for any text, also an empty one.
-pub fn matches_glob(pattern: &str, text: &str) -> bool {
-    let Some((head, rest)) = pattern.split_once('*') else { return pattern == text };
-    let Some(mut text) = text.strip_prefix(head) else { return false };
-    let Some((middle, tail)) = rest.rsplit_once('*') else { return text.ends_with(rest) };
-    for part in middle.split('*') {
-        match text.find(part) {
-            Some(at) => text = &text[at + part.len()..],
-            None => return false,
-        }
-    }
-    text.ends_with(tail)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn stars_stand_for_any_text() {
-        for (pattern, fits, does_not) in [
-            ("a", "a", "ab"),
-            ("a*", "a", "ba"),
-            ("*a", "ba", "ab"),
-            ("a*b", "ab", "a"),
-            ("a*b", "axxb", "axxbc"),
-            ("*a*", "xay", "xy"),
-            ("a*b*c", "a1b2c", "a1c2b"),
-            ("a*b*b", "abb", "ab"),
-            ("*", "", "\0never"),
-        ] {
-            assert!(matches_glob(pattern, fits), "{pattern} {fits}");
-            assert!(pattern == "*" || !matches_glob(pattern, does_not), "{pattern} {does_not}");
-        }
-    }
 
     #[test]
     fn names_and_suffixes() {

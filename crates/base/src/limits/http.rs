@@ -127,3 +127,6 @@ pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Number of running requests on one HTTP/2 connection. Requests that the client has cancelled count too, because
 /// they run to their end.
 pub const HTTP2_STREAMS: u32 = 250;
+
+/// Number of headers in a request. Vault's Proxy adds two at each reconnection of its subscription to events.
+pub const HEADERS: usize = 1024;

@@ -114,6 +114,10 @@ pub trait DiskSource: Send + Sync + 'static {
     fn for_backups(&self) -> Option<Disk> {
         None
     }
+    /// Returns whether the files are those of the machine, and so have owners and permissions.
+    fn has_permissions(&self) -> bool {
+        false
+    }
     /// Returns the mounts that this process sees, as in proc_pid_mountinfo(5); `None` if this disk has none.
     fn mount_table(&self) -> Option<String> {
         None
@@ -294,6 +298,10 @@ pub struct Disk(pub(super) Arc<dyn DiskSource>);
 impl Disk {
     pub fn new(source: impl DiskSource) -> Disk {
         Disk(Arc::new(source))
+    }
+
+    pub fn has_permissions(&self) -> bool {
+        self.0.has_permissions()
     }
 
     pub(super) fn mount_table(&self) -> Option<String> {

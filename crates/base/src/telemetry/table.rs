@@ -219,6 +219,9 @@ metrics! {
     HandshakeFailures        Counter   "vault.http.handshake_failures" "Failed TLS handshakes at the API listeners." ["reason"];
     SlotTime                 Counter   "vault.core.slot_microseconds" "Time for which requests have run beside the worker threads, by the topmost namespace of their tenant." ["namespace"];
     CleanupOverdue           Gauge     "vault.expire.overdue" "Seconds for which the oldest item of a queue has waited, while its job has more than a page of work: tokens, revocations, leases or mounts." ["queue"];
+    EventSubscriptions       Gauge     "vault.events.subscriptions" "Open subscriptions to events on this node.";
+    EventsSent               Counter   "vault.events.sent" "Events that this node has sent to subscribers.";
+    SubscriptionsClosed      Counter   "vault.events.closed" "Subscriptions that this node has closed: slow, quorum, data, access or mount." ["reason"];
     MountWorkTrouble         Counter   "vault.core.mount_work_trouble" "Steps of a mount's periodic work that have failed, or that were more than a minute behind." ["mount_point" "state"];
     LockedUsers              Gauge     "vault.core.locked_users" "Number of names that failed logins have locked out; only on the active node.";
     RateLimitViolations      Counter   "vault.quota.rate_limit.violation" "Requests that a rate limit has refused." ["cluster" "name"];

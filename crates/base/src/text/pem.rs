@@ -9,9 +9,13 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 /// If a block is damaged or incomplete. The error contains no part of the file.
 pub fn blocks(file: &[u8]) -> Result<Vec<Pem>, &'static str> {
     let (text, ..) = encoding_rs::UTF_8.decode(file);
-    // The parser skips a block without an end.
-    let blocks = pem::parse_many(&*text).ok().filter(|blocks| blocks.len() == text.matches("-----BEGIN ").count());
-    blocks.ok_or("a PEM block is incomplete, or has a blank line or other text than base64")
+    // The parser takes a blank line for the end of a block's headers, and finds the mark of a block even in a comment.
+    let has_headers = text.contains("Proc-Type:") || text.contains("BEGIN PGP");
+    let is_kept = |line: &&str| !line.starts_with('#') && (has_headers || !line.trim().is_empty());
+    let text: String = text.split_inclusive('\n').filter(is_kept).collect();
+    // It skips a block without an end.
+    let blocks = pem::parse_many(&text).ok().filter(|blocks| blocks.len() == text.matches("-----BEGIN ").count());
+    blocks.ok_or("a PEM block is incomplete, or has other text than base64")
 }
 
 /// Returns the certificates of a file.
@@ -55,6 +59,7 @@ mod tests {
         let two = format!("{block}\n{block}\n");
         for file in [
             block.repeat(2).into_bytes(),
+            format!("# from -----BEGIN on\n{}", two.replace("AAAA", "AA\n\nAA\n")).into_bytes(),
             two.replace('\n', "\r\n  ").into_bytes(),
             [b"friendlyName: caf\xe9\n", two.as_bytes()].concat(),
             format!("\u{feff}{two}").encode_utf16().flat_map(u16::to_le_bytes).collect(),

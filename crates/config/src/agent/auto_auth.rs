@@ -143,7 +143,7 @@ impl MethodKind {
 #[derive(Clone, Debug)]
 pub struct Sink {
     pub path: PathBuf,
-    /// Permissions of the file; `None` keeps those of an existing file.
+    /// Permissions of the file; 0 keeps those of an existing file.
     pub mode: Option<u32>,
     /// Owner, by name or number.
     pub owner: Option<String>,
@@ -371,7 +371,7 @@ fn read_sink(kind: &str, section: Section<'_>, notes: &mut ConfigWarnings) -> Re
     let sink = Sink {
         path: config.path("path")?.ok_or_else(|| config.block_error("\"path\" is missing"))?,
         // Zero means that another program sets the permissions.
-        mode: config.permissions("mode")?.filter(|mode| *mode != 0),
+        mode: config.permissions("mode")?,
         owner: config.text("owner")?,
         group: config.text("group")?,
         wrap_ttl: section.duration("wrap_ttl")?.filter(|ttl| !ttl.is_zero()),

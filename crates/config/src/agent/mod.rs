@@ -7,6 +7,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 pub use auto_auth::{AutoAuth, Encryption, Method, MethodKind, Sink};
 pub use template::{
@@ -30,6 +31,8 @@ pub struct AgentConfig {
     pub api_proxy: ApiProxy,
     /// If set, the agent caches and renews the tokens and leases of its clients.
     pub cache: Option<Cache>,
+    /// If set, the agent caches the KV secrets of its clients. It asks after this time whether a token may still read them.
+    pub static_cache: Option<Duration>,
     /// The addresses at which the agent serves the API.
     pub listeners: Vec<AgentListener>,
     pub templates: Vec<Template>,
@@ -169,7 +172,7 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<AgentConfig, Config
     let mut notes = ConfigWarnings::default();
     let vault = read_vault_stanza(&top, &mut notes)?;
     let auto_auth = auto_auth::read(&top, &mut notes)?;
-    let (cache, old_proxy) = read_cache(&top, &mut notes)?;
+    let (cache, static_cache, old_proxy) = read_cache(&top, &mut notes)?;
     let api_proxy = read_api_proxy(&top, old_proxy, &mut notes)?;
     let mut listeners = Vec::new();
     for (label, section) in top.typed_blocks("listener", LISTENER_KEYS)? {
@@ -180,6 +183,7 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<AgentConfig, Config
         auto_auth,
         api_proxy,
         cache,
+        static_cache,
         listeners,
         templates: template::read_templates(&top, &mut notes)?,
         template_config: template::read_config(&top, &mut notes)?,
@@ -235,21 +239,19 @@ type LegacyTokenSetting = Option<(UseToken, ConfigError)>;
 fn read_cache(
     top: &Section<'_>,
     notes: &mut ConfigWarnings,
-) -> Result<(Option<Cache>, LegacyTokenSetting), ConfigError> {
+) -> Result<(Option<Cache>, Option<Duration>, LegacyTokenSetting), ConfigError> {
     let Some((_, section)) = Section::last_block(top.blocks("cache")?.into_iter().map(|block| ((), block)).collect())?
     else {
-        return Ok((None, None));
+        return Ok((None, None, None));
     };
     let use_token = read_use_auto_auth_token(&section)?.map(|token| {
         (token, section.key_error("use_auto_auth_token", "is also given in api_proxy: remove one of them"))
     });
     check_consistency_keys(&section)?;
-    // Vault Enterprise can cache secrets without a lease. Here each read of them is forwarded.
-    section.ignore_keys(&[
-        "cache_static_secrets",
-        "static_secret_token_capability_refresh_behavior",
-        "static_secret_token_capability_refresh_interval",
-    ]);
+    // Without the server's answer, a secret is never served from the cache.
+    section.ignore_keys(&["static_secret_token_capability_refresh_behavior"]);
+    let interval = section.duration("static_secret_token_capability_refresh_interval")?.filter(|time| !time.is_zero());
+    let static_cache = section.flag("cache_static_secrets")?.unwrap_or(false).then(|| interval.unwrap_or(ACCESS_CHECK));
     let is_disabled = section.flag("disable_caching_dynamic_secrets")?.unwrap_or(false);
     let mut persist = None;
     for (kind, block) in section.typed_blocks("persist", &["path"])? {
@@ -268,7 +270,7 @@ fn read_cache(
         block.finish(notes)?;
     }
     section.finish(notes)?;
-    Ok(((!is_disabled).then_some(Cache { persist }), use_token))
+    Ok(((!is_disabled).then_some(Cache { persist }), static_cache, use_token))
 }
 
 fn read_api_proxy(
@@ -350,6 +352,11 @@ fn check(top: &Section<'_>, config: &AgentConfig, notes: &mut ConfigWarnings) ->
         if renders {
             return Err(top.key_error("auto_auth", "is missing: templates need a token"));
         }
+        if config.static_cache.is_some() {
+            notes
+                .warnings
+                .push(top.key_error("auto_auth", "is missing, so cache_static_secrets caches nothing").to_string());
+        }
         if config.listeners.is_empty() {
             return Err(ConfigError::Whole(
                 "the agent has nothing to do: add an auto_auth stanza or a listener".to_string(),
@@ -362,7 +369,7 @@ fn check(top: &Section<'_>, config: &AgentConfig, notes: &mut ConfigWarnings) ->
             top.key_error("auto_auth", "a token that is wrapped by its method (wrap_ttl) can be written to sinks only")
         );
     }
-    if auto_auth.sinks.is_empty() && !uses_token && !renders {
+    if auto_auth.sinks.is_empty() && !uses_token && !renders && config.static_cache.is_none() {
         return Err(top.key_error("auto_auth", "nothing uses the token: add a sink, a template or use_auto_auth_token"));
     }
     match (&config.exec, config.env_templates.is_empty()) {
@@ -386,6 +393,9 @@ const LISTENER_KEYS: &[&str] = &["address", "role", "tls_disable", "tls_cert_fil
 
 /// Keys of a listener that only an agent uses.
 const OF_AGENTS: &[&str] = &["agent_api", "proxy_api", "role"];
+
+/// The default of `static_secret_token_capability_refresh_interval`.
+const ACCESS_CHECK: Duration = Duration::from_secs(3);
 
 /// The default of `num_retries`.
 const DEFAULT_RETRIES: u32 = 12;

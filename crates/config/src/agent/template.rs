@@ -95,6 +95,8 @@ pub struct TemplateConfig {
     pub max_connections_per_host: u32,
     /// A secret that cannot be renewed is read again after this part of its lease.
     pub lease_renewal_threshold: f64,
+    /// Whether the agent subscribes to events, and reads a changed KV secret at once.
+    pub instant_updates: bool,
 }
 
 /// An environment variable of the program in [`Exec`].
@@ -126,6 +128,7 @@ impl Default for TemplateConfig {
             static_secret_render_interval: Duration::from_secs(300),
             max_connections_per_host: 10,
             lease_renewal_threshold: 0.9,
+            instant_updates: false,
         }
     }
 }
@@ -256,6 +259,7 @@ pub(super) fn read_config(top: &Section<'_>, notes: &mut ConfigWarnings) -> Resu
     let blocks = top.blocks("template_config")?.into_iter().map(|block| ((), block)).collect();
     if let Some((_, section)) = Section::last_block(blocks)? {
         config.exit_on_retry_failure = section.flag("exit_on_retry_failure")?.unwrap_or(false);
+        config.instant_updates = section.flag("instant_updates")?.unwrap_or(false);
         if let Some(interval) = section.duration("static_secret_render_interval")?.filter(|every| !every.is_zero()) {
             config.static_secret_render_interval = interval;
         }

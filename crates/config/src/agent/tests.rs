@@ -22,10 +22,7 @@ fn the_configuration_in_the_guide_is_read() {
     assert_eq!(auth.method.mount_path, "auth/kubernetes");
     let MethodKind::Kubernetes { role, token_path } = auth.method.kind else { panic!("{:?}", auth.method.kind) };
     assert_eq!((role.as_str(), token_path.as_path()), ("webapp", Path::new(SERVICE_ACCOUNT_TOKEN)));
-    assert_eq!(
-        (auth.sinks[0].path.as_path(), auth.sinks[0].mode),
-        (Path::new("/home/vault/.vault-token"), Some(0o640))
-    );
+    assert_eq!((auth.sinks[0].path.as_path(), auth.sinks[0].mode), (Path::new("/home/vault/.vault-token"), None));
     assert_eq!(config.api_proxy.use_auto_auth_token, UseToken::IfNone);
     assert_eq!(config.cache.unwrap().persist.unwrap().path, Path::new("/vault/agent-cache"));
     assert_eq!(config.listeners.len(), 1);
@@ -178,7 +175,7 @@ fn a_proxy_ignores_templates() {
     ));
     let config = config.unwrap().for_proxy();
     assert!(config.templates.is_empty() && config.listeners[0].enable_quit);
-    assert_eq!(config.later, ["cache: cache_static_secrets"]);
+    assert_eq!(config.static_cache, Some(std::time::Duration::from_secs(3)));
     assert_eq!(config.warnings, ["\"template\" has no effect for a proxy: run an agent for it"]);
 }
 

@@ -465,7 +465,7 @@ fn old_lists_of_cipher_suites_do_not_prevent_the_start() {
 }
 
 #[tokio::test]
-async fn a_file_counts_once_and_may_have_any_text_encoding() {
+async fn a_file_counts_once_and_may_have_a_byte_order_mark() {
     let directory = tempfile::tempdir().unwrap();
     let disk = real::disk(Offload::inline());
     let file = directory.path().join("vault.hcl");
@@ -478,7 +478,7 @@ async fn a_file_counts_once_and_may_have_any_text_encoding() {
     }
     disk.replace(&file, Bytes::from_static(b"a = 1\nb = \"\xe9\"")).await.unwrap();
     let error = load(&disk, &[file], &no_env(), &[]).await.unwrap_err().to_string();
-    assert!(error.contains("vault.hcl:2: the byte 0xe9") && error.contains("Windows-1252"), "{error}");
+    assert!(error.contains("vault.hcl:2: ") && error.contains("save it as UTF-8"), "{error}");
 }
 
 #[test]

@@ -14,7 +14,8 @@ use crate::request::external::NextStep;
 use holdfast_backend::endpoint::{RequestTarget, admit};
 use holdfast_backend::logical::endpoint::{self, OperationHandler};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
-use holdfast_backend::policy::aliases::find_denial;
+use holdfast_backend::policy::AclRequest;
+use holdfast_backend::policy::aliases::{exceeds_limit_of, find_denial};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_node::mounts::table::Mount;
@@ -119,6 +120,13 @@ impl<'a> EndpointContext<'a> {
             Some(_) => Err(Error::denied()),
             None => Ok(()),
         }
+    }
+
+    /// Refuses a write whose fields a policy forbids at `path`, which is another path of the written object.
+    pub fn check_limits_of(&self, path: &str, caseless: &[usize]) -> Result<()> {
+        let Request { operation, path: own, data, wrap_ttl, .. } = self.request;
+        let request = AclRequest { operation: *operation, path: own, data, wrap_ttl: *wrap_ttl };
+        if exceeds_limit_of(&self.authorized.acl, &request, path, caseless) { Err(Error::denied()) } else { Ok(()) }
     }
 
     pub fn namespace(&self) -> NamespaceId {

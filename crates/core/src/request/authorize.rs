@@ -24,7 +24,6 @@ use holdfast_base::records::namespace::{NamespaceId, has_kind};
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_base::secret::Secret;
 use holdfast_node::identity::Group;
 use holdfast_node::identity::cache::EntityCache;
 use holdfast_node::identity::lower_groups::LowerGroups;
@@ -120,7 +119,7 @@ pub struct AuthorizedRequest {
 
 impl AuthorizedRequest {
     /// Returns the caller, on paths that need a token.
-    pub(crate) fn caller(&self) -> Result<&Caller> {
+    pub fn caller(&self) -> Result<&Caller> {
         self.caller.as_ref().ok_or_else(Error::denied)
     }
 }
@@ -431,25 +430,6 @@ pub(crate) fn mount_aliases(mounts: &Mounts, mount: &Mount) -> MountAliases {
 }
 
 impl Core {
-    /// Checks that the caller of a streamed response still has access, as far as this node knows. `granted` are the
-    /// rules that have allowed the request.
-    pub(crate) async fn recheck_access(
-        &self,
-        caller: &Caller,
-        granted: &Acl,
-        request: &Request,
-        aliases: MountAliases,
-    ) -> Result<()> {
-        let (access, unsealed) = (&self.access, self.node.require_unsealed().await?);
-        let (mut txn, id) = (self.state.begin_in(&unsealed, caller.namespace()), Secret::clone(&caller.id));
-        let caller = access.authenticate_token(&unsealed, &mut txn, request, id, true).await?;
-        let Request { operation, path, data, wrap_ttl, .. } = request;
-        let asked = AclRequest { operation: *operation, path, data, wrap_ttl: *wrap_ttl };
-        let (caller, namespace) =
-            (caller.ok_or_else(Error::denied)?, self.unlocked_namespace(&unsealed, request).await?);
-        access.recheck_policies(&unsealed, &namespace, &caller, granted, &asked, &[], aliases).await
-    }
-
     /// Authorizes a request that needs no token, such as a login. If there is a token, it is ignored, because clients
     /// often send one that has just expired.
     pub(crate) fn authorize_anonymous(

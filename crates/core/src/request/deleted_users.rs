@@ -1,7 +1,8 @@
 //! The access of a user that an auth method has deleted.
 
+use std::time::Duration;
+
 use crate::Core;
-use crate::jobs::prefix_revocation::revocation_cutoff;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::revocations::PrefixRevocation;
 use holdfast_backend::logical::Result;
@@ -12,6 +13,9 @@ use holdfast_raft::barrier::BarrierTxn;
 /// Begins the accessors of the mounts that return [`holdfast_backend::Effect::DeleteUser`].
 const OWN_USERS: &str = "auth_userpass_";
 
+/// A first login creates its alias and its token within this time.
+const LOGIN_TIME: Duration = Duration::from_secs(1);
+
 impl Core {
     pub(super) async fn end_user(
         &self,
@@ -21,7 +25,7 @@ impl Core {
         login_path: &str,
     ) -> Result<()> {
         let AuthorizedRequest { namespace, mount, .. } = authorized;
-        let mark = PrefixRevocation::new(format!("{}{login_path}/", mount.path), revocation_cutoff(self));
+        let mark = PrefixRevocation::new(format!("{}{login_path}/", mount.path), self.access.time.for_revocation());
         mark.begin(txn, namespace, &self.runtime.entropy.uuid()).await?;
         barred::lift(txn, &mount.accessor, alias);
         if let Some(entity) = store::entity_by_alias(txn, &mount.accessor, alias).await? {
@@ -36,5 +40,8 @@ impl Core {
 /// No revocation reaches a batch token, so that of a user ends with the user's alias.
 pub(super) fn has_lost_its_user(entry: &Entry, entity: &Entity) -> bool {
     let login = entry.login.as_ref().filter(|login| entry.batch && login.accessor.starts_with(OWN_USERS));
-    login.is_some_and(|login| entity.alias_at(&login.accessor).is_none())
+    // An alias that is younger than the token belongs to a later user.
+    login.is_some_and(|login| {
+        entity.alias_at(&login.accessor).is_none_or(|alias| alias.created > entry.created.plus(LOGIN_TIME))
+    })
 }

@@ -40,11 +40,13 @@ pub mod second_factor;
 pub(crate) mod slow_log;
 pub(crate) mod source;
 pub(crate) mod source_entities;
+pub mod stream_access;
 pub(crate) mod tenant_storage;
 mod token_uses;
 pub(crate) mod upgrades;
 pub(crate) mod wrap;
 
+pub use authorize::Caller;
 pub use init_exchange::init_exchange;
 
 use crate::request::in_flight::InFlightRequests;

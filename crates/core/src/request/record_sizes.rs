@@ -82,6 +82,7 @@ pub(super) fn memory_of_rules(policy: &Policy) -> usize {
             + size_of::<PathRule>()
             + MAP_BYTES * maps.into_iter().filter(|entries| *entries > 0).count()
             + memory_of_texts(&limits.required)
+            + memory_of_texts(&rule.event_types)
             + values
                 .map(|(name, values)| memory_of_text(name) + values.iter().map(memory_of).sum::<usize>())
                 .sum::<usize>()

@@ -11,9 +11,9 @@ use super::{Question, mongodb, mysql, mysql_users, postgres_url, statements};
 use crate::template::REPEATED_NAMES;
 use holdfast_backend::logical::{Error, Response, Result};
 pub(super) use holdfast_backend::rotation::root_password::{RootPassword, root_password_key};
-use holdfast_backend::token::role::matches_glob;
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, deleted_settings, json, passwords};
 use holdfast_base::duration;
+use holdfast_base::text::glob::matches_glob;
 use holdfast_base::url::{is_local_host, split_port};
 
 /// Storage prefix of the connections.
@@ -59,6 +59,9 @@ pub(super) struct Connection {
     pub is_unverified: bool,
     /// See [`Connection::implies_tls`]. False for imported connections and those from before 0.6.0, whose leases must still end.
     pub defaults_to_tls: bool,
+    /// The servers before their first change. Imported leases and those from before 0.6.0 were created there.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub first_servers: String,
 }
 
 /// The servers that a connection string names.
@@ -117,7 +120,18 @@ pub(super) async fn load(txn: &mut dyn MountTxn, name: &str) -> Result<Connectio
 /// Like [`load`], but also finds a deleted connection that leases still need.
 pub(super) async fn load_for_revocation(txn: &mut dyn MountTxn, name: &str) -> Result<ConnectionLogin> {
     match load(txn, name).await {
-        Err(missing @ Error::Invalid(_)) => deleted_settings::load(txn, &connection_key(name)).await?.ok_or(missing),
+        Err(missing @ Error::Invalid(_)) => {
+            let mut deleted: ConnectionLogin =
+                deleted_settings::load(txn, &connection_key(name)).await?.ok_or(missing)?;
+            // The account may live on under another name, which has rotated its password.
+            for other in txn.list(CONFIGS, "", holdfast_base::limits::LIST_PAGE).await? {
+                let ConnectionLogin { connection, root, .. } = load(txn, &other).await?;
+                if (&connection.url, &connection.username) == (&deleted.connection.url, &deleted.connection.username) {
+                    deleted.root = root;
+                }
+            }
+            Ok(deleted)
+        }
         found => found,
     }
 }
@@ -138,6 +152,12 @@ impl Connection {
 
     pub fn servers(&self) -> String {
         self.parse_servers().map(|servers| servers.addresses.join(",")).unwrap_or_default()
+    }
+
+    /// Returns whether the connection still names all of an earlier result of [`Connection::servers`].
+    pub fn reaches(&self, servers: &str) -> bool {
+        let present = self.servers();
+        servers.split_terminator(',').all(|server| present.split(',').any(|own| own == server))
     }
 
     /// Returns whether the connection verifies TLS because it leads to another host, and its URL makes no choice.
@@ -301,6 +321,7 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     let request = call.request;
     let before: Option<Connection> = json::get(call.txn, &connection_key(name)).await?;
     let before = before.unwrap_or(Connection { defaults_to_tls: true, ..Connection::default() });
+    let servers_before = before.servers();
     let user_before = (before.url.clone(), before.username.clone());
     let mut root: RootPassword = json::get(call.txn, &root_password_key(name)).await?.unwrap_or_default();
     let kind = statements::required_text(request, "plugin_name", &before.kind)?;
@@ -325,7 +346,7 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     if let Some(text) = request.text(mongodb::WRITE_CONCERN)? {
         other.insert(mongodb::WRITE_CONCERN.to_string(), text.into());
     }
-    let connection = Connection {
+    let mut connection = Connection {
         kind: kind.name.to_string(),
         url: statements::required_text(request, "connection_url", &before.url)?,
         username: or("username", before.username)?,
@@ -345,7 +366,12 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         sends_settings: true,
         is_unverified: request.flag(VERIFY.name)?.map_or(before.is_unverified, |verifies| !verifies),
         defaults_to_tls: before.defaults_to_tls,
+        first_servers: before.first_servers,
     };
+    let has_moved = !connection.reaches(&servers_before);
+    if has_moved && connection.first_servers.is_empty() {
+        connection.first_servers = servers_before;
+    }
     let is_new_user = (&user_before.0, &user_before.1) != (&connection.url, &connection.username);
     if connection.implies_tls() {
         call.txn.need_version(TLS_DEFAULT_VERSION);
@@ -373,12 +399,16 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     json::put(call.txn, &connection_key(name), &opening.connection);
     json::put(call.txn, &root_password_key(name), &opening.root);
     let has_password = statements::redact_url(&opening.connection.url) != opening.connection.url;
-    let warnings = [has_password.then_some(PASSWORD_IN_URL), repeats_names.then_some(REPEATED_NAMES)];
+    let warnings =
+        [has_password.then_some(PASSWORD_IN_URL), repeats_names.then_some(REPEATED_NAMES), has_moved.then_some(MOVED)];
     Ok(warnings.into_iter().flatten().fold(Response::empty(), Response::warn).into())
 }
 
 const PASSWORD_IN_URL: &str = "connection_url contains a password, which cannot be rotated: replace it by \
                                {{password}}, and put it into the field password";
+
+const MOVED: &str =
+    "connection_url names other servers: existing leases end there, and no longer at the former servers";
 
 const AUTHENTICATION: &str = "password_authentication";
 const HASHED: &str = "scram-sha-256";

@@ -77,12 +77,13 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
     let display_name = call.caller.map_or("", |caller| caller.display_name.as_str());
     let life = if role.ttl.is_zero() { call.default_lease } else { role.ttl };
     let life = life.min(min_nonzero(role.max_ttl, call.max_lease));
-    let generate_username =
-        || statements::generate_username(kind, template, call.entropy, display_name, name, call.now);
-    let (username, is_mysql) = (generate_username()?, kind.protocol == sessions::Protocol::Mysql);
+    let generate_username = |now| statements::generate_username(kind, template, call.entropy, display_name, name, now);
+    let (username, is_mysql) = (generate_username(call.now)?, kind.protocol == sessions::Protocol::Mysql);
+    // `truncate` can cut the random part off a long name.
+    let may_be_shared = !template.is_empty() && username == generate_username(call.now)?;
     let user = LeasedUser {
-        // `truncate` can cut the random part off a long name.
-        may_be_shared: Some(!template.is_empty() && username == generate_username()?),
+        may_be_shared: Some(may_be_shared),
+        has_time_in_name: may_be_shared && username != generate_username(call.now.plus(Duration::from_secs(1)))?,
         username,
         database: role.database,
         revocation: role.revocation,

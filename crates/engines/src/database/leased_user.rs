@@ -18,6 +18,9 @@ use holdfast_base::runtime::UnixTime;
 /// Extra time that a user may log in after the lease ends, because the database's clock may differ.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
 
+const UNKNOWN_HOST: &str = "the host of the user is unknown: grant the connection's user SELECT on mysql.user, or name the \
+                            host in the role's revocation_statements";
+
 /// A leased user, with all that is needed to renew and to remove it, even if the role was deleted.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct LeasedUser {
@@ -43,6 +46,9 @@ pub(super) struct LeasedUser {
     /// Whether the name has no random part, so that the role's own statements may let several leases share the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub may_be_shared: Option<bool>,
+    /// Whether such a name changes with the time. Leases then share it only by accident, so its revocation ends its access.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_time_in_name: bool,
 }
 
 impl LeasedUser {
@@ -64,22 +70,24 @@ impl LeasedUser {
             log_kept_user(outside.mount, &self.username);
             return Ok(());
         }
-        LeasedUser { servers: String::new(), has_unknown_hosts: false, ..self }.revoke(outside).await
+        LeasedUser { servers: connection.servers(), has_unknown_hosts: false, ..self }.revoke(outside).await
     }
 
     /// Removes the user, or makes sure that it does not exist. If the database refuses the removal, the user loses its
     /// access anyway, and the error keeps the lease for a later attempt.
     pub async fn revoke(mut self, outside: &mut ExternalContext<'_>) -> Result<()> {
         let connection = config::load_for_revocation(outside.data, &self.database).await?.connection;
-        let may_stay = self.may_be_shared(&connection, outside)?;
+        let has_own = !statements::are_blank(&self.revocation);
+        let may_stay = self.may_be_shared(&connection, outside)? && !self.has_time_in_name;
         let protocol = sessions::find_kind(&connection.kind)?.protocol;
-        let has_moved = !self.servers.is_empty() && self.servers != connection.servers();
+        let created_at = if self.servers.is_empty() { connection.first_servers.clone() } else { self.servers.clone() };
+        let has_moved = !connection.reaches(&created_at);
         let must_search = has_moved || protocol == Protocol::Mysql && self.has_unknown_hosts;
-        if must_search && !may_stay && !self.locate(outside, protocol).await? && has_moved {
+        if must_search && !(may_stay && has_own) && !self.locate(outside, protocol).await? && has_moved {
             return Err(Error::invalid(format!(
                 "the user {:?} was created at {}, and does not exist at {}: remove it there, and revoke the lease with -force",
                 self.username,
-                self.servers,
+                created_at,
                 connection.servers()
             )));
         }
@@ -155,6 +163,14 @@ impl LeasedUser {
         if !locks_first && removed.as_ref().is_err_and(DatabaseError::is_refusal) {
             self.tolerate_refusal(self.lock_at_postgres(outside).await)?;
         }
+        if locks_first && !is_locked && removed.is_ok() {
+            let access = self.send(outside, Command::Query(&postgres::find_access_query(&self.username))).await?;
+            if let Some(access) = access.first() {
+                return Err(DatabaseError::Refused(format!(
+                    "the user still has {access}, and the connection's user may not end that: correct revocation_statements"
+                )));
+            }
+        }
         removed
     }
 
@@ -187,7 +203,7 @@ impl LeasedUser {
     }
 
     async fn revoke_at_mysql(&self, outside: &mut ExternalContext<'_>, may_stay: bool) -> Result<(), DatabaseError> {
-        let removed = match self.remove_at_mysql(outside).await {
+        let removed = match self.remove_at_mysql(outside, may_stay).await {
             Ok(MysqlRemoval::ByOwnStatements) if may_stay => return Ok(()),
             Err(failure) if !failure.is_refusal() => return Err(failure),
             removed => removed,
@@ -208,11 +224,18 @@ impl LeasedUser {
         removed.and(locked).and(ended.map(drop))
     }
 
-    async fn remove_at_mysql(&self, outside: &mut ExternalContext<'_>) -> Result<MysqlRemoval, DatabaseError> {
+    async fn remove_at_mysql(
+        &self,
+        outside: &mut ExternalContext<'_>,
+        may_stay: bool,
+    ) -> Result<MysqlRemoval, DatabaseError> {
         if !statements::are_blank(&self.revocation) {
             match self.run_removal(outside, &self.revocation, MysqlRemoval::ByOwnStatements).await {
                 // That may be the user, which an earlier attempt has removed.
                 Err(DatabaseError::Missing(_)) => {}
+                Ok(_) if self.has_unknown_hosts && !may_stay => {
+                    return Err(DatabaseError::Refused(UNKNOWN_HOST.into()));
+                }
                 done => return done,
             }
         }
@@ -220,11 +243,7 @@ impl LeasedUser {
             self.mysql_hosts().map(|host| mysql_users::at_host(mysql_users::DROP_USER, &host)).collect();
         let removed = self.run_removal(outside, &drops, MysqlRemoval::Dropped).await?;
         match self.has_unknown_hosts {
-            true => Err(DatabaseError::Refused(
-                "the host of the user is unknown: grant the connection's user SELECT on mysql.user, or add \
-                 revocation_statements to the role"
-                    .into(),
-            )),
+            true => Err(DatabaseError::Refused(UNKNOWN_HOST.into())),
             false => Ok(removed),
         }
     }

@@ -109,6 +109,15 @@ pub(super) fn find_user_query(user: &str) -> String {
     format!("SELECT rolname FROM pg_catalog.pg_roles WHERE rolname = '{}'", (KIND.quote)(user))
 }
 
+/// Returns a query for what is left of a user's access. Every user may read these views.
+pub(super) fn find_access_query(user: &str) -> String {
+    let user = (KIND.quote)(user);
+    format!(
+        "SELECT 'a login' FROM pg_catalog.pg_roles WHERE rolname = '{user}' AND rolcanlogin AND (rolvaliduntil > now()) IS NOT FALSE \
+         UNION SELECT 'a session' FROM pg_catalog.pg_stat_activity WHERE usename = '{user}'"
+    )
+}
+
 pub(super) const KIND: DatabaseKind = DatabaseKind {
     name: "postgresql-database-plugin",
     protocol: Protocol::Postgres,

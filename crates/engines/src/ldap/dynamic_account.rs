@@ -47,6 +47,9 @@ pub(super) struct LeasedAccount {
     /// See [`Directory::server_name`]; empty if it is unknown.
     #[serde(default)]
     server: String,
+    /// The role's `deletion_ldif`, if that names other entries. The account may have been moved there.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    later_deletion: String,
 }
 
 /// `creds/{name}`.
@@ -140,7 +143,7 @@ impl LeasedAccount {
         if !deletion.contains("Password") {
             values.0.remove("Password");
         }
-        LeasedAccount { deletion, values, issued, max_ttl, server: String::new() }
+        LeasedAccount { deletion, values, issued, max_ttl, server: String::new(), later_deletion: String::new() }
     }
 
     /// Takes the role's `deletion_ldif` if that still names the entries of this account. It may have moved on to other ones.
@@ -153,7 +156,11 @@ impl LeasedAccount {
         };
         let created = own_entries(&self.deletion);
         let fits = !created.is_empty() && created.is_subset(&own_entries(&role.deletion));
-        Ok(if fits { LeasedAccount { deletion: role.deletion, ..self } } else { self })
+        Ok(match fits {
+            true => LeasedAccount { deletion: role.deletion, ..self },
+            false if role.deletion != self.deletion => LeasedAccount { later_deletion: role.deletion, ..self },
+            false => self,
+        })
     }
 
     /// See [`lowered_limit`]. As in Vault, the deletion of a role ends the renewals of its leases.
@@ -164,7 +171,11 @@ impl LeasedAccount {
     }
 
     pub async fn delete(self, outside: &mut ExternalContext<'_>) -> Result<()> {
-        let changes = self.values.render("deletion_ldif", &self.deletion, &outside.runtime.entropy, outside.now)?;
+        let render = |template| self.values.render("deletion_ldif", template, &outside.runtime.entropy, outside.now);
+        let mut changes = render(&self.deletion)?;
+        changes.extend(
+            render(&self.later_deletion).into_iter().flatten().filter(|change| is_own_entry(change, &self.values)),
+        );
         let mut directory = Directory::open_for_revocation(outside).await?;
         let Applied { refusals, misses_account } = apply_all(&mut directory, changes).await?;
         if misses_account

@@ -11,8 +11,8 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 pub(super) use super::idna::to_ascii;
 use super::role::Role;
 use holdfast_backend::logical::{Error, Result};
-pub(super) use holdfast_backend::token::role::matches_glob;
 use holdfast_base::cidr;
+pub(super) use holdfast_base::text::glob::matches_glob;
 use holdfast_base::x509::decode_name_text;
 
 /// Checks a certificate against its role.

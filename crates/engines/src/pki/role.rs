@@ -57,6 +57,7 @@ pub(super) struct Role {
     pub postal_code: Vec<String>,
     pub province: Vec<String>,
     pub require_cn: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub separate_ou: bool,
     pub serial_number_source: String,
     pub server_flag: bool,
@@ -165,6 +166,8 @@ impl Role {
         let Value::Object(mut fields) = self.to_json() else {
             return Err(Error::Internal("the role is not an object".into()));
         };
+        // Vault has no such field, so a read shows it only if it is set.
+        fields.insert("separate_ou".into(), self.separate_ou.into());
         merge_request_fields(&mut fields, request)?;
         let mut role: Role = serde_json::from_value(Value::Object(fields))
             .map_err(|error| Error::invalid(format!("invalid role: {error}")))?;

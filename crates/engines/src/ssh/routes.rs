@@ -127,6 +127,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             ROLE_IN_PATH,
             Field::new("public_key", FieldKind::Text, "The public key, one line in the OpenSSH format.")
                 .multiline()
+                .trimmed()
                 .required(),
             TYPE,
             ID,

@@ -20,6 +20,7 @@ fn the_role_limits_the_principals_of_a_certificate() {
     let mut mount = TestMount::new(Ssh);
     assert!(error_message(mount.read("config/ca", json!({}))).contains("haven't been configured"));
     for kind in ["ed25519", "ec", "ssh-rsa"] {
+        mount.run(Delete, "config/ca", json!({})).expect("no CA");
         response_data(
             mount
                 .update("config/ca", json!({ "key_type": kind, "key_bits": if kind == "ssh-rsa" { 2048 } else { 0 } })),
@@ -136,6 +137,7 @@ fn keys_by_ssh_keygen_become_issuers() {
     for ([private, public], algorithm) in
         [(ECDSA.map(String::from), "ecdsa-sha2-nistp521"), (generate_rsa_key(), "rsa-sha2-512")]
     {
+        mount.run(Delete, "config/ca", json!({})).expect("no CA");
         response_data(mount.update("config/ca", json!({ "private_key": private, "public_key": public })));
         let signed = response_data(mount.update("sign/r", json!({ "public_key": KEY })));
         let signed = Certificate::from_openssh(signed["signed_key"].as_str().expect("text")).expect("a certificate");

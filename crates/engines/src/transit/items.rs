@@ -67,6 +67,16 @@ impl Items {
                 return Err(Error::field(name, "does not apply to batch_input: put it into each item"));
             }
         }
+        let is_set = |given: &&Value| !given.is_null() && **given != "" && **given != 0 && **given != "0";
+        for name in shared {
+            if items
+                .iter()
+                .filter_map(|item| item.0.get(*name).filter(is_set))
+                .any(|own| request.data.get(*name) != Some(own))
+            {
+                return Err(Error::field(name, "does not apply to one item: put it beside batch_input"));
+            }
+        }
         for field in &UNSUPPORTED_IN_ITEMS {
             items
                 .iter()

@@ -2,6 +2,7 @@
 //! per version. A write reads the metadata, then stores both records in one transaction.
 
 mod authors;
+pub mod changes;
 pub mod custom_metadata;
 mod data;
 mod import;

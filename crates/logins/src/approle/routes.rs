@@ -218,6 +218,19 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 ];
 
 pub(super) const PATH_ALIASES: &[PathAlias] = &[
+    alias("role/{name}/policies", "role/{name}").narrower(),
+    alias("role/{name}/local-secret-ids", "role/{name}").narrower(),
+    alias("role/{name}/bound-cidr-list", "role/{name}").narrower(),
+    alias("role/{name}/secret-id-bound-cidrs", "role/{name}").narrower(),
+    alias("role/{name}/token-bound-cidrs", "role/{name}").narrower(),
+    alias("role/{name}/bind-secret-id", "role/{name}").narrower(),
+    alias("role/{name}/secret-id-num-uses", "role/{name}").narrower(),
+    alias("role/{name}/secret-id-ttl", "role/{name}").narrower(),
+    alias("role/{name}/period", "role/{name}").narrower(),
+    alias("role/{name}/token-num-uses", "role/{name}").narrower(),
+    alias("role/{name}/token-ttl", "role/{name}").narrower(),
+    alias("role/{name}/token-max-ttl", "role/{name}").narrower(),
+    alias("role/{name}/token-period", "role/{name}").narrower(),
     alias("role/{name}/bound-cidr-list", "role/{name}/secret-id-bound-cidrs"),
     alias("role/{name}/token-no-default-policy", "role/{name}").extension(),
     alias("role/{name}/token-no-default-policy", "role/{name}/policies").extension(),

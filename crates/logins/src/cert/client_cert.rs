@@ -10,7 +10,7 @@ use x509_parser::x509::AttributeTypeAndValue;
 use super::crl_der::{authority_key_id, subject_key_id};
 use super::role::Role;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::token::role::matches_glob;
+use holdfast_base::text::glob::matches_glob;
 use holdfast_base::x509::decode_name_text;
 
 /// The client certificate of the TLS connection.

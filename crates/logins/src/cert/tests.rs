@@ -257,7 +257,7 @@ fn crl_params(serials: &[u64], begins: i32, ends: i32) -> CertificateRevocationL
 async fn a_list_with_a_url_is_fetched_again() {
     let ca = new_root_ca("ca");
     let mut mount = mount(&ca, json!({}));
-    let served = Arc::new(Mutex::new((200, build_crl(&ca, &[12], 2021, 2022))));
+    let served = Arc::new(Mutex::new((200, build_crl(&ca, &[12], 2021, 2033))));
     let answered = Arc::clone(&served);
     let web = FakeWebServer::new(move |_| {
         let (status, list) = answered.lock().clone();

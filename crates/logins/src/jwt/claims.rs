@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 use super::config::Config;
 use super::role::Role;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::token::role::matches_glob;
 use holdfast_base::runtime::UnixTime;
+use holdfast_base::text::glob::matches_glob;
 
 /// Accepted difference between the clocks of the issuer and of this server, if the role sets none.
 const SKEW: Duration = Duration::from_secs(60);

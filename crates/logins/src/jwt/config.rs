@@ -70,6 +70,11 @@ pub(super) async fn write(call: Call<'_>) -> Result<Effect> {
     let old: Config = record::get(call.txn, CONFIG).await?.unwrap_or_default();
     let (jwks_url, oidc_discovery_url) = (text("jwks_url")?, text("oidc_discovery_url")?.trim().to_string());
     let text_or = |field: &str, kept: Option<String>| Ok::<_, Error>(request.text(field)?.or(kept).unwrap_or_default());
+    let is_other_provider =
+        !old.oidc_discovery_url.is_empty() && !["", &old.oidc_discovery_url].contains(&&*oidc_discovery_url);
+    if is_other_provider && !old.bound_issuer.is_empty() && request.text("bound_issuer")?.is_none() {
+        return Err(Error::field("bound_issuer", "still names the former provider: give it again, or an empty value"));
+    }
     let config = Config {
         jwks_ca_pem: text_or(
             "jwks_ca_pem",

@@ -40,9 +40,10 @@ impl EntryIdentity {
         if self.dn.is_empty() {
             return Ok(name);
         }
-        // Other settings give other aliases, or lead to another directory.
+        // Other settings give other aliases. Another `userdn` may be another directory, whose entries take the names over.
         let key = |kind: &str, text: &str| {
-            let scope = (kind, &config.userdn, config.userattr(), config.username_as_alias, text.to_lowercase());
+            let directory = if kind == "id" { String::new() } else { config.userdn.to_lowercase() };
+            let scope = (kind, directory, config.userattr(), config.username_as_alias, text.to_lowercase());
             format!("{FOLDER}{}", hex::encode(Sha256::digest(record::encode(&scope))))
         };
         let by_id = key("id", if self.id.is_empty() { &self.dn } else { &self.id });
@@ -50,9 +51,16 @@ impl EntryIdentity {
         let mut alias = name;
         if let Some(earlier) = earlier.as_ref().filter(|earlier| earlier.to_lowercase() != alias.to_lowercase()) {
             let owner: Option<EntryIdentity> = record::get(call.txn, &key("alias", earlier)).await?;
-            if owner.is_some_and(|owner| owner.is_same(self))
+            if owner.is_none_or(|owner| owner.is_same(self))
                 && call.txn.has_entity_alias(call.accessor, earlier).await?
             {
+                // An operator has made an alias for the new name. Either entity may have the restrictions.
+                let is_unbound = call.txn.get(&key("alias", &alias)).await?.is_none();
+                if is_unbound && call.txn.has_entity_alias(call.accessor, &alias).await? {
+                    return Err(Error::invalid(format!(
+                        "this LDAP entry has the aliases {earlier:?} and {alias:?}: an operator must merge their entities"
+                    )));
+                }
                 alias.clone_from(earlier);
             }
         }
@@ -62,7 +70,7 @@ impl EntryIdentity {
         {
             return Err(Error::invalid(format!(
                 "the alias {alias:?} belongs to another LDAP entry: an operator must set userattr to a unique attribute, or \
-                 delete that alias"
+                 give that alias the present name of its entry"
             )));
         }
         if owner.as_ref() != Some(self) || earlier.as_ref() != Some(&alias) {

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use regex::Regex;
+use regex::{Regex, RegexBuilder};
 use serde_json::Value;
 
 /// A condition, and its text. Conditions are equal if their texts are equal.
@@ -50,10 +50,16 @@ impl Condition {
     /// # Errors
     /// If the condition is invalid, with the reason and the position.
     pub fn parse(text: &str, selector: SelectorCheck) -> Result<Condition, String> {
+        Condition::parse_within(text, selector, None)
+    }
+
+    /// Like [`Condition::parse`]. All regular expressions together may compile to `regex_bytes`.
+    pub fn parse_within(text: &str, selector: SelectorCheck, regex_bytes: Option<usize>) -> Result<Condition, String> {
         if text.len() > TEXT_BYTES {
             return Err(format!("longer than {TEXT_BYTES} bytes"));
         }
-        let mut parser = Parser { tokens: tokenize(text)?, at: 0, depth: 0, selector };
+        let regex_bytes = regex_bytes.map(|all| all / text.matches("matches").count().max(1));
+        let mut parser = Parser { tokens: tokenize(text)?, at: 0, depth: 0, selector, regex_bytes };
         let root = parser.parse_or()?;
         match parser.next() {
             None => Ok(Condition { text: text.into(), root }),
@@ -200,6 +206,7 @@ struct Parser {
     at: usize,
     depth: usize,
     selector: SelectorCheck,
+    regex_bytes: Option<usize>,
 }
 
 impl Parser {
@@ -270,8 +277,14 @@ impl Parser {
                 "contains" => Expression::Is((self.selector)(&first, None)?, Comparison::Contains(self.parse_value()?)),
                 "matches" => {
                     let pattern = self.parse_value()?;
-                    let pattern =
-                        Regex::new(&pattern).map_err(|_| format!("{pattern:?} is not a valid regular expression"))?;
+                    let mut builder = RegexBuilder::new(&pattern);
+                    if let Some(bytes) = self.regex_bytes {
+                        builder.size_limit(bytes).dfa_size_limit(bytes);
+                    }
+                    let pattern = builder.build().map_err(|error| match error {
+                        regex::Error::CompiledTooBig(_) => format!("the regular expression {pattern:?} is too large"),
+                        _ => format!("{pattern:?} is not a valid regular expression"),
+                    })?;
                     Expression::Is((self.selector)(&first, None)?, Comparison::Matches(pattern))
                 }
                 "is" if !is_negated => {

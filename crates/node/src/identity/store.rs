@@ -109,7 +109,10 @@ pub async fn entity_by_alias(txn: &mut BarrierTxn, accessor: &str, name: &str) -
 /// Enables [`holdfast_backend::MountTxn::has_entity_alias`].
 pub fn with_aliases(view: MountView<'_>) -> MountView<'_> {
     view.with_alias_lookup(|txn, accessor, name| {
-        Box::pin(async move { Ok(entity_by_alias(txn, accessor, name).await?.is_some()) })
+        Box::pin(async move {
+            Ok(entity_by_alias(txn, accessor, name).await?.is_some()
+                || super::barred::contains(txn, accessor, name).await?)
+        })
     })
 }
 

@@ -179,7 +179,7 @@ pub fn read_key_file(file: &[u8]) -> Result<Vec<u8>> {
         Ok(text) if text.contains(ARMOUR) => {
             let mut key = Vec::new();
             let read = Dearmor::new(text.as_bytes()).read_to_end(&mut key);
-            read.map_err(|error| PgpError::Malformed(error.to_string()))?;
+            read.map_err(|_| PgpError::Malformed("its armour is damaged".into()))?;
             key
         }
         Ok(text) => decode(&text)?,
@@ -204,7 +204,8 @@ fn decode(key: &str) -> Result<Vec<u8>> {
 
 fn parse(key: &[u8]) -> Result<SignedPublicKey> {
     check_packets(key)?;
-    SignedPublicKey::from_bytes(key).map_err(|error| PgpError::Malformed(error.to_string()))
+    // The parser's errors are dumps of its own state.
+    SignedPublicKey::from_bytes(key).map_err(|_| PgpError::Malformed("it is damaged, or no public key".into()))
 }
 
 /// Checks that the packets are those of one public key.

@@ -18,7 +18,7 @@ use super::engine::{Blocking, Changes, Engine, StateMeta, Visitor};
 use super::lease_count::{self, LeaseChange};
 use super::shared::StateInner;
 use super::size::StateSize;
-use super::{Site, VersionedValue};
+use super::{RecordChange, RecordWatcher, Site, VersionedValue};
 use crate::command::{ApplyResult, Batch, CommandBody, DecodeError, FORMAT, Outcome, RangeCheck, Write};
 use crate::sites::ReplicatedStep;
 use crate::types::{Entry, Incarnation, LogId, StoredMembership};
@@ -58,8 +58,22 @@ pub(crate) fn apply(
     let (incarnation, knows) = node;
     let (changes, grown, leases) = (BTreeMap::new(), StateSize::default(), Vec::new());
     let (limits, site, notes) = (shared.limits, shared.site(), Vec::new());
-    let mut applier =
-        Applier { engine, meta, site, notes, changes, grown, leases, incarnation, knows, limits, blocking };
+    let (watcher, watched) = (shared.watcher.get().map(|watcher| &**watcher), Vec::new());
+    let mut applier = Applier {
+        engine,
+        meta,
+        site,
+        notes,
+        changes,
+        grown,
+        leases,
+        watcher,
+        watched,
+        incarnation,
+        knows,
+        limits,
+        blocking,
+    };
     let (mut answers, mut hashes) = (Vec::with_capacity(entries.len()), Vec::with_capacity(entries.len()));
     for entry in entries {
         let outcomes = applier.apply_entry(entry)?;
@@ -72,7 +86,10 @@ pub(crate) fn apply(
         .commit(&applier.changes, &applier.meta, blocking)
         .inspect_err(|_| shared.leases.undo_changes(applier.leases))?;
     shared.record_hashes(&hashes);
-    let Applier { meta, mut site, changes, grown, notes, .. } = applier;
+    let Applier { meta, mut site, changes, grown, notes, watched, .. } = applier;
+    if let Some(watcher) = watcher.filter(|_| !watched.is_empty()) {
+        watcher.on_changes(watched);
+    }
     site.set_applied(&meta);
     Ok(AppliedCommit { meta, site, changes, results: answers, grown, notes })
 }
@@ -93,6 +110,8 @@ pub(crate) fn apply_to_scratch(
         changes: Changes::new(),
         grown: StateSize::default(),
         leases: Vec::new(),
+        watcher: None,
+        watched: Vec::new(),
         incarnation: 0,
         knows: crate::version::KNOWN,
         limits: shared.limits,
@@ -115,6 +134,8 @@ struct Applier<'a> {
     grown: StateSize,
     /// Added and deleted leases.
     leases: Vec<LeaseChange>,
+    watcher: Option<&'a dyn RecordWatcher>,
+    watched: Vec<RecordChange>,
     #[allow(dead_code, reason = "only a planted bug reads it")]
     incarnation: Incarnation,
     /// The latest version of the cluster that this node supports. It does not change the result of any command that
@@ -287,9 +308,11 @@ impl Applier<'_> {
             keys.push(Bytes::copy_from_slice(key));
             ControlFlow::Continue(())
         })?;
+        let watcher = self.watcher.take();
         for key in keys {
             self.set(key, None, id.index)?;
         }
+        self.watcher = watcher;
         Ok(Outcome::Done { more })
     }
 
@@ -397,6 +420,10 @@ impl Applier<'_> {
             self.leases.push((key.clone(), after.is_some()));
         }
         if before.is_some() || after.is_some() {
+            if self.watcher.is_some_and(|watcher| watcher.is_watched(&key)) {
+                let (before, after) = (before.map(|old| old.value), after.as_ref().map(|new| new.value.clone()));
+                self.watched.push(RecordChange { index: self.meta.index() + 1, key: key.clone(), before, after });
+            }
             self.changes.insert(key, after);
         }
         Ok(())

@@ -19,6 +19,7 @@ mod running_reads;
 pub(crate) mod shared;
 pub(crate) mod site;
 pub(crate) mod size;
+mod watcher;
 
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,7 @@ pub use pages::PageCursor;
 pub use shared::{ChangeListener, Fingerprint};
 pub use site::Site;
 pub use size::StateSize;
+pub use watcher::{RecordChange, RecordWatcher};
 
 use crate::observe;
 use crate::sites::Mode;
@@ -315,6 +317,11 @@ impl State {
     /// thread that applies entries, so it must only set marks.
     pub fn on_change(&self, listener: ChangeListener) {
         self.shared.add_listener(listener);
+    }
+
+    /// Only the first call has an effect.
+    pub fn set_watcher(&self, watcher: Arc<dyn RecordWatcher>) {
+        let _ = self.shared.watcher.set(watcher);
     }
 }
 

@@ -50,6 +50,7 @@ pub(crate) struct StateInner {
     no_ops: Mutex<NoOpIndexes>,
     recent_hashes: Mutex<RecentHashes>,
     listeners: RwLock<Vec<ChangeListener>>,
+    pub(crate) watcher: OnceLock<Arc<dyn super::RecordWatcher>>,
     waiters: Mutex<Waiters>,
     fault: OnceLock<String>,
     /// Whether the fault began with an error of the disk, and not with damaged data.
@@ -108,6 +109,7 @@ impl StateInner {
             leases: LeaseCounter::default(),
             running_reads: Arc::default(),
             listeners: RwLock::default(),
+            watcher: OnceLock::new(),
             waiters: Mutex::default(),
             fault: OnceLock::new(),
             has_disk_error: AtomicBool::new(false),

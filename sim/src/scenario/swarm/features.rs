@@ -152,6 +152,10 @@ fn draw_kv_load(draw: &SeededRng) -> Value {
     load.insert("cas_percent".into(), toml_integer(draw.number_below(30)));
     load.insert("pause_max".into(), format!("{}ms", 80 + draw.number_below(400)).into());
     load.insert("deadline".into(), format!("{}ms", [300, 2000, 6000, 6000][draw.index(4)]).into());
+    if draw.one_in(3) {
+        load.insert("subscribers".into(), toml_integer(1 + draw.number_below(2)));
+        load.insert("agents".into(), toml_integer(draw.number_below(2)));
+    }
     load.into()
 }
 

@@ -34,6 +34,10 @@ impl RealDisk {
 }
 
 impl DiskSource for RealDisk {
+    fn has_permissions(&self) -> bool {
+        true
+    }
+
     fn for_logs(&self) -> Option<Disk> {
         Some(Disk::new(RealDisk(self.0.clone(), Pool::Audit)))
     }

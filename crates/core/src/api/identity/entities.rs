@@ -10,7 +10,7 @@ use crate::api::identity::records::RecordCursor;
 use crate::api::identity::{
     LookupBy, alias_to_json, check_name_not_denied, check_not_denied, optional_text, policies_to_store,
 };
-use crate::api::references::policies::{check_rename, merge_warnings};
+use crate::api::references::policies::{check_merge, check_rename, merge_warnings};
 use holdfast_backend::fields::check_write_path;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
@@ -37,7 +37,7 @@ async fn requested_entity(context: &mut EndpointContext<'_>, by: LookupBy) -> Re
         },
     };
     if let Some(entity) = &found {
-        check_not_denied(context, "entity", &entity.id, &entity.name)?;
+        super::check_requested(context, "entity", &entity.id, &entity.name)?;
     }
     Ok(found)
 }
@@ -243,6 +243,7 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
         store::change_entity(context.txn, Some(&ended), None);
         sources.push(ended);
     }
+    check_merge(core, context, &sources, &old).await?;
     for owner in sources.iter().chain([&old]) {
         warnings.extend(check_dropped_aliases(core, context, owner, &merged).await?);
     }

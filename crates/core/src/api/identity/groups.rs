@@ -35,7 +35,7 @@ async fn requested_group(context: &mut EndpointContext<'_>, by: LookupBy) -> Res
         },
     };
     if let Some(group) = &found {
-        check_not_denied(context, "group", &group.id, &group.name)?;
+        super::check_requested(context, "group", &group.id, &group.name)?;
     }
     Ok(found)
 }

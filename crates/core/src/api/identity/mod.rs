@@ -57,6 +57,16 @@ fn check_not_denied(context: &EndpointContext<'_>, kind: &str, id: &str, name: &
     check_name_not_denied(context, kind, name)
 }
 
+/// Like [`check_not_denied`], for the object of the request. The limits on parameters of both paths hold for a write.
+fn check_requested(context: &EndpointContext<'_>, kind: &str, id: &str, name: &str) -> Result<()> {
+    for path in [format!("identity/{kind}/id/{id}"), format!("identity/{kind}/name/{name}")] {
+        if context.request.operation.writes() {
+            context.check_limits_of(&path, &Vec::from_iter(3..=path.matches('/').count()))?;
+        }
+    }
+    check_not_denied(context, kind, id, name)
+}
+
 /// Refuses a change to an alias of a denied entity or group, because a login through the alias gets its policies. A
 /// policy may still deny all entities or groups, and grant their aliases by a rule of their own.
 fn check_owner_not_denied(context: &EndpointContext<'_>, kind: &str, id: &str, name: &str) -> Result<()> {

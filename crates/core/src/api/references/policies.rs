@@ -13,9 +13,13 @@ use holdfast_backend::policy::pattern::Pattern;
 use holdfast_backend::policy::{Capability, PathRule, Policy};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
+use holdfast_node::identity::Entity;
 use holdfast_node::mounts::table::MountClass;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::state::policies::StoredPolicy;
+
+const LIFTS_FROM_ABOVE: &str =
+    "the change would lift the restriction of a policy in a namespace above: ask its administrator to make it";
 
 impl ReferenceUpdate<'_, '_> {
     pub(super) async fn find_stranded_rules(&self) -> Result<Vec<String>> {
@@ -30,10 +34,8 @@ impl ReferenceUpdate<'_, '_> {
             }
             MountChange::Disable => return Ok(Vec::new()),
         };
-        // A caller must not learn about the policies above the namespace of its request.
-        let top = self.context.namespace();
-        let lower = source.lineage().rev().map(|record| record.id()).take_while(|id| *id != top);
-        let (namespaces, mut warnings) = (Vec::from_iter(lower.chain([top])), Vec::new());
+        let namespaces = Vec::from_iter(source.lineage().rev().map(|record| record.id()).chain([NamespaceId::ROOT]));
+        let mut warnings = Vec::new();
         for namespace in namespaces {
             let prefix = source.path_from(namespace).unwrap_or_default();
             let [from, settings @ ..] = ["", "sys/mounts/", "sys/"].map(|api| format!("{prefix}{api}{}", mount.path));
@@ -60,7 +62,16 @@ impl ReferenceUpdate<'_, '_> {
                     vec![path_after_move(&rule.path, old, new)]
                 }
             };
-            check_counterparts(core, unsealed, namespace, &new_paths).await?;
+            let checked = check_counterparts(core, unsealed, namespace, &new_paths).await;
+            // A caller must not learn about the policies above the namespace of its request.
+            let own = &self.context.authorized.namespace;
+            if namespace != own.id() && own.is_within(namespace) {
+                checked.map_err(|error| {
+                    if matches!(error, Error::Invalid(_)) { Error::invalid(LIFTS_FROM_ABOVE) } else { error }
+                })?;
+                continue;
+            }
+            checked?;
             warnings.extend(find_rules(core, unsealed, namespace, &is_stranded).await?);
         }
         Ok(warnings)
@@ -104,6 +115,24 @@ pub(crate) async fn check_rename(
     Box::pin(find_rules(core, context.unsealed, context.namespace(), &has_name)).await
 }
 
+/// Refuses a merge after which a rule on the name or the id of an ended entity would no longer restrict.
+pub(crate) async fn check_merge(
+    core: &Core,
+    context: &EndpointContext<'_>,
+    ended: &[Entity],
+    heir: &Entity,
+) -> Result<()> {
+    let paths = |entity: &Entity| {
+        [format!("identity/entity/name/{}", entity.name), format!("identity/entity/id/{}", entity.id)]
+    };
+    let (old, new) = (BTreeSet::from_iter(ended.iter().flat_map(paths).map(|path| path.to_lowercase())), paths(heir));
+    let new_paths = |rule: &PathRule, all: &[PathRule]| {
+        let is_lifted = old.contains(&rule.path.to_lowercase()) && !has_counterpart(rule, all, &new[1]);
+        Vec::from_iter(is_lifted.then(|| new[0].clone()))
+    };
+    Box::pin(check_counterparts(core, context.unsealed, context.namespace(), &new_paths)).await
+}
+
 /// Returns the warnings for the entities with these ids, which a merge ends.
 pub(crate) async fn merge_warnings(core: &Core, context: &EndpointContext<'_>, ids: &[String]) -> Vec<String> {
     const TEMPLATES: [&str; 3] = ["identity.entity.id", "identity.entity.name", "identity.entity.metadata"];
@@ -142,11 +171,16 @@ async fn check_counterparts(
     Ok(())
 }
 
-/// Returns whether one of `all` restricts `path` as `rule` does. Wildcards and templates in `path` count as ordinary text.
+/// Returns whether one of `all` restricts `path` as `rule` does. A wider pattern does not count, because a grant of any other
+/// policy may outrank it. Wildcards and templates in `path` count as ordinary text.
 fn has_counterpart(rule: &PathRule, all: &[PathRule], path: &str) -> bool {
-    let denies = |rule: &PathRule| rule.capabilities.has(Capability::Deny);
-    let mut strict = all.iter().filter(|other| denies(other) || !denies(rule) && is_restricting(other));
-    strict.any(|other| other.path == path || Pattern::parse(&other.path).is_some_and(|pattern| pattern.matches(path)))
+    let is_as_strict = |other: &PathRule| {
+        other.capabilities.has(Capability::Deny)
+            || !rule.capabilities.has(Capability::Deny) && other.parameters == rule.parameters
+    };
+    let lasts_as_long = |other: &PathRule| other.expires.is_none_or(|end| rule.expires.is_some_and(|own| own <= end));
+    Pattern::parse(&rule.path).is_some_and(|pattern| pattern.matches(path))
+        || all.iter().any(|other| other.path == path && is_as_strict(other) && lasts_as_long(other))
 }
 
 /// Replaces the segments of a rule's path that match the folder `from`.
@@ -161,16 +195,14 @@ fn path_after_move(path: &str, from: &str, to: &str) -> String {
 /// The folders through which version 2 of KV reaches a secret.
 const KV2_FOLDERS: [&str; 6] = ["data/", "metadata/", "subkeys/", "delete/", "undelete/", "destroy/"];
 
-/// Limits on parameters have no counterpart in version 2, so they get only the warning.
 fn paths_after_upgrade(rule: &PathRule, all: &[PathRule], mount: &str) -> Vec<String> {
     let rest = path_after_move(&rule.path, mount, "");
     let is_counterpart = |rest: &str| all.iter().any(|other| path_after_move(&other.path, mount, "") == rest);
     let is_for_version_2 = KV2_FOLDERS.iter().chain(&["detailed-metadata/"]).any(|folder| rest.starts_with(folder))
         || rest.strip_prefix("+/").is_some_and(is_counterpart);
-    match rule.capabilities.has(Capability::Deny) && !rest.is_empty() && !is_for_version_2 {
-        true => KV2_FOLDERS.iter().map(|folder| format!("{mount}{folder}{rest}")).collect(),
-        false => Vec::new(),
-    }
+    let folders = if rule.capabilities.has(Capability::Deny) { &KV2_FOLDERS[..] } else { &KV2_FOLDERS[..1] };
+    let folders = folders.iter().filter(|_| !rest.is_empty() && !is_for_version_2);
+    folders.map(|folder| format!("{mount}{folder}{rest}")).collect()
 }
 
 async fn find_rules(

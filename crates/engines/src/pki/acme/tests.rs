@@ -19,7 +19,9 @@ fn mount(settings: Value) -> TestMount<Pki> {
         .update("roles/web", json!({ "allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec" }))
         .expect("a role");
     mount.update("config/cluster", json!({ "path": "https://ca.example.com/v1/pki" })).expect("a path");
-    mount.update("config/acme", json!({ "enabled": true })).expect("enabled");
+    mount
+        .update("config/acme", json!({ "enabled": true, "default_directory_policy": "sign-verbatim" }))
+        .expect("enabled");
     for wrong in [json!({ "challenge_excluded_ip_ranges": "x" }), json!({ "max_ttl": 0 })] {
         assert!(mount.update("config/acme", wrong.clone()).is_err(), "{wrong}");
     }
