@@ -35,6 +35,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("frame", wire::fuzz_frames),
     ("json", field_formats::fuzz_json),
     ("der", field_formats::fuzz_der),
+    ("env-file", text::fuzz_env_file),
     ("ldif", field_formats::fuzz_ldif),
     ("foreign-snapshot", foreign_snapshot::fuzz_foreign_snapshot),
     ("incident", incident::fuzz_incident),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use holdfast::cli::env_file;
 use holdfast_backend::logical::Operation;
 use holdfast_backend::policy::{Acl, AclRequest, Policy, name, path as paths};
 use holdfast_base::runtime::mem_disk::MemDisk;
@@ -24,6 +25,13 @@ pub fn fuzz_path(data: &[u8]) {
         let listed = paths::with_trailing_slash(canonical.clone());
         assert_eq!(listed.trim_end_matches('/'), canonical.trim_end_matches('/'));
     }
+}
+
+/// The variables of a `.env` file are read back as they were written.
+pub fn fuzz_env_file(data: &[u8]) {
+    let Ok(variables) = env_file::parse(&String::from_utf8_lossy(data)) else { return };
+    let written: String = variables.iter().map(|(name, value)| env_file::format_line(name, value) + "\n").collect();
+    assert_eq!(env_file::parse(&written), Ok(variables));
 }
 
 /// The first line is a path, the rest is a policy. A denied path grants nothing. A policy that is written as JSON and

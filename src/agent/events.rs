@@ -16,6 +16,9 @@ const BACKOFF: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(
 /// The longest pause while the server cannot be reached. Unlike a refusal, such an attempt costs it nothing.
 const UNREACHED_PAUSE: Duration = Duration::from_secs(2);
 
+/// Number of notices that may wait for their reader.
+pub(super) const WAITING_MAX: usize = 4096;
+
 pub(super) enum Notice {
     /// From now on, each permitted change is reported. Earlier ones may be missing.
     Opened,

@@ -1,10 +1,11 @@
 //! Runs a program with secrets in its environment variables. The agent ends when the program ends, and the other way
 //! round.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
 use super::template::{self, Variables};
@@ -15,40 +16,71 @@ use holdfast_config::agent::{AgentConfig, Exec};
 /// Time that the program has to end after it was asked to.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// A signal that the program gets too.
+pub(super) type Passed = (SignalKind, &'static str);
+
+/// The last three end the program, or the wait for its variables. An agent handles them itself.
+pub(super) const ALL_SIGNALS: [Passed; 7] = [
+    (SignalKind::hangup(), "SIGHUP"),
+    (SignalKind::user_defined1(), "SIGUSR1"),
+    (SignalKind::user_defined2(), "SIGUSR2"),
+    (SignalKind::window_change(), "SIGWINCH"),
+    (SignalKind::interrupt(), "SIGINT"),
+    (SignalKind::quit(), "SIGQUIT"),
+    (SignalKind::terminate(), "SIGTERM"),
+];
+
+pub(super) struct Signals(Vec<(Signal, Passed)>);
+
+impl Signals {
+    pub fn listen(passed: &[Passed]) -> Result<Signals, String> {
+        let listeners = passed.iter().map(|passed| Ok((signal(passed.0)?, *passed))).collect::<io::Result<_>>();
+        listeners.map(Signals).map_err(|error| format!("cannot listen for signals: {error}"))
+    }
+
+    async fn next(&mut self) -> Passed {
+        let waits = self.0.iter_mut().map(|(signal, passed)| Box::pin(async { (signal.recv().await, *passed).1 }));
+        futures_util::future::select_all(waits).await.0
+    }
+
+    async fn next_end(&mut self) -> u8 {
+        loop {
+            let (kind, name) = self.next().await;
+            if ALL_SIGNALS[4..].iter().any(|passed| passed.1 == name) {
+                return u8::try_from(128 + kind.as_raw_value()).unwrap_or(u8::MAX);
+            }
+        }
+    }
+}
+
+pub(super) struct Program<'a> {
+    pub words: Vec<String>,
+    /// Whether the program gets a variable of this process.
+    pub inherits: &'a (dyn Fn(&str) -> bool + Sync),
+    /// Ends the program before a restart, and when the agent stops.
+    pub stop_signal: &'a str,
+    pub restarts: bool,
+}
+
 /// Starts the program of the `exec` stanza when its variables are ready, restarts it when they change, and ends the
 /// agent with the program's exit code when the program ends by itself.
 pub async fn run(shared: AgentContext, config: Arc<AgentConfig>) -> TaskResult {
     let Some(exec) = config.exec.clone() else { return Ok(()) };
     let (sender, variables) = watch::channel(None);
-    let renders = template::run_variables(shared.clone(), config, sender);
-    let supervises = supervise(&shared, &exec, variables);
-    tokio::pin!(renders, supervises);
+    let (stop_signal, restarts) = (&exec.restart_stop_signal, exec.restart_on_secret_changes);
+    let program = Program { words: command_words(&exec), inherits: &|_| true, stop_signal, restarts };
+    let mut signals = Signals::listen(&ALL_SIGNALS[..4])?;
     tokio::select! {
         biased;
-        ended = &mut supervises => ended,
-        rendered = &mut renders => match rendered {
-            // All variables were made once (`exit_after_auth`); the program keeps running.
-            Ok(()) => supervises.await,
-            Err(error) => Err(error),
-        },
+        ended = supervise(&shared, &program, &mut signals, variables) => {
+            ended.map_err(|error| format!("{:?}: {error}", exec.command[0]))
+        }
+        // With `exit_after_auth` the variables are made once, and the program keeps running.
+        Err(error) = template::run_variables(shared.clone(), config, sender) => Err(error),
     }
 }
 
-async fn supervise(shared: &AgentContext, exec: &Exec, mut variables: watch::Receiver<Variables>) -> TaskResult {
-    let stop = shared.stop.clone();
-    let first = async {
-        let known = variables.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
-        match known {
-            Some(known) => known,
-            None => std::future::pending().await,
-        }
-    };
-    let mut known = tokio::select! {
-        biased;
-        _ = stop.wait() => return Ok(()),
-        known = first => known,
-    };
-    let failed = |error: std::io::Error| format!("{:?}: {error}", exec.command[0]);
+fn command_words(exec: &Exec) -> Vec<String> {
     let mut words = match &exec.command[..] {
         // A single text is a command line for the shell. With `exec` a single command replaces the shell, and so gets
         // the signals.
@@ -65,68 +97,61 @@ async fn supervise(shared: &AgentContext, exec: &Exec, mut variables: watch::Rec
             words.splice(..0, ["/bin/sh".to_string(), "-c".to_string(), script, file.clone()]);
         }
     }
-    let mut passed = PASSED.map(|(kind, name)| (signal(kind()), name));
+    words
+}
+
+/// Runs the program until it ends, and then stops the agent with its exit code.
+pub(super) async fn supervise(
+    shared: &AgentContext,
+    program: &Program<'_>,
+    signals: &mut Signals,
+    mut variables: watch::Receiver<Variables>,
+) -> io::Result<()> {
+    let (stop, name) = (&shared.stop, &program.words[0]);
     loop {
-        let mut child = Child::start(&words, |_| true, &known, false).map_err(failed)?;
-        tracing::info!("started {:?}", exec.command[0]);
+        tokio::select! {
+            biased;
+            _ = stop.wait() => return Ok(()),
+            code = signals.next_end() => {
+                stop.trigger(code);
+                return Ok(());
+            }
+            true = async { variables.wait_for(Option::is_some).await.is_ok() } => {}
+        }
+        let known = variables.borrow_and_update().clone().unwrap_or_default();
+        let mut child = Child::start(&program.words, program.inherits, &known, false)?;
+        tracing::info!("started {name:?}");
+        let mut restarts = program.restarts;
         loop {
-            let changed = async {
-                // If the sender is gone, the variables no longer change.
-                if !exec.restart_on_secret_changes || variables.changed().await.is_err() {
-                    std::future::pending::<()>().await;
-                }
-            };
-            let [one, two, three, four] = &mut passed;
-            let name = tokio::select! {
+            tokio::select! {
                 biased;
                 code = child.wait() => {
-                    let code = code.map_err(failed)?;
-                    tracing::info!("{:?} ended with code {code}", exec.command[0]);
+                    let code = code?;
+                    tracing::info!("{name:?} ended with code {code}");
                     stop.trigger(code);
                     return Ok(());
                 }
-                _ = stop.wait() => {
-                    terminate(&mut child, &exec.restart_stop_signal).await;
-                    return Ok(());
-                }
-                () = changed => {
-                    known = variables.borrow_and_update().clone().unwrap_or_default();
-                    tracing::info!("secrets have changed: restarting {:?}", exec.command[0]);
-                    terminate(&mut child, &exec.restart_stop_signal).await;
-                    if stop.is_triggered() {
-                        return Ok(());
-                    }
+                _ = stop.wait() => break,
+                Ok(()) = variables.changed(), if restarts => {
+                    tracing::info!("secrets have changed: restarting {name:?}");
                     break;
                 }
-                name = next_signal(one) => name,
-                name = next_signal(two) => name,
-                name = next_signal(three) => name,
-                name = next_signal(four) => name,
-            };
-            let _ = child.signal(name);
+                (_, signal) = signals.next() => {
+                    restarts &= signal != "SIGTERM";
+                    if !(matches!(signal, "SIGINT" | "SIGQUIT") && is_in_foreground()) {
+                        let _ = child.signal(signal);
+                    }
+                }
+            }
         }
+        terminate(&mut child, program.stop_signal).await;
     }
 }
 
-type SignalKindFn = fn() -> SignalKind;
-
-/// Signals that the agent passes on to the program.
-const PASSED: [(SignalKindFn, &str); 4] = [
-    (SignalKind::hangup, "SIGHUP"),
-    (SignalKind::user_defined1, "SIGUSR1"),
-    (SignalKind::user_defined2, "SIGUSR2"),
-    (SignalKind::window_change, "SIGWINCH"),
-];
-
-async fn next_signal(from: &mut (std::io::Result<tokio::signal::unix::Signal>, &'static str)) -> &'static str {
-    let received = match &mut from.0 {
-        Ok(signals) => signals.recv().await,
-        Err(_) => None,
-    };
-    match received {
-        Some(()) => from.1,
-        None => std::future::pending().await,
-    }
+/// A terminal sends the signal of Ctrl-C to the program too, and many programs abort at the second one.
+fn is_in_foreground() -> bool {
+    let groups = [rustix::termios::tcgetpgrp(io::stdin()), rustix::termios::tcgetpgrp(io::stderr())];
+    groups.contains(&Ok(rustix::process::getpgrp()))
 }
 
 /// Asks the program to end, and kills it if it does not.

@@ -9,10 +9,12 @@ mod auto_auth;
 mod events;
 mod exec;
 pub mod files;
+pub mod launcher;
 mod process;
 pub mod proxy;
 mod run;
 pub mod template;
+pub mod variables;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,6 +65,18 @@ pub struct Login {
 }
 
 impl AgentContext {
+    fn new(
+        client: Client,
+        environment: BTreeMap<String, String>,
+        tokens: watch::Receiver<Option<Login>>,
+        reloads: watch::Receiver<u64>,
+        stop: StopSignal,
+    ) -> AgentContext {
+        let (runtime, environment) = (client.runtime().clone(), Arc::new(environment));
+        let (token_refused, logins) = Default::default();
+        AgentContext { runtime, client, environment, tokens, reloads, stop, token_refused, logins }
+    }
+
     /// Waits for the agent's own token. Returns `None` if the agent is stopped before.
     pub async fn token(&self) -> Option<Login> {
         let mut tokens = self.tokens.clone();

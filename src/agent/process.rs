@@ -24,7 +24,8 @@ pub async fn load(
     args: &LogArgs,
     variables: &BTreeMap<String, String>,
 ) -> Result<AgentConfig, String> {
-    let config = agent::load(&runtime.disk, files, variables, &server::interfaces(runtime)).await;
+    let config =
+        agent::load(&runtime.disk, files, variables, &server::interfaces(runtime), agent::Purpose::Agent).await;
     let mut config = config.map_err(|error| error.to_string())?;
     args.apply_to(&mut config.log)?;
     Ok(config)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 
 use super::auto_auth::{self, TokenChannels, sink};
@@ -33,18 +33,7 @@ pub async fn run(start: StartParams) -> u8 {
     let StartParams { runtime, client, environment, config, reloads, stop } = start;
     let (tokens, known) = watch::channel(None);
     let (sinks, written) = watch::channel(None);
-    let doubt = Arc::new(Notify::new());
-    let environment = Arc::new(environment);
-    let shared = AgentContext {
-        runtime,
-        client,
-        environment,
-        tokens: known,
-        reloads,
-        stop: stop.clone(),
-        token_refused: doubt,
-        logins: Arc::default(),
-    };
+    let shared = AgentContext { runtime, ..AgentContext::new(client, environment, known, reloads, stop.clone()) };
     let config = Arc::new(config);
 
     let proxy = Proxy::new(shared.clone(), Arc::clone(&config));
@@ -62,11 +51,7 @@ pub async fn run(start: StartParams) -> u8 {
     let mut makers: JoinSet<TaskResult> = JoinSet::new();
     let outlets = Arc::new(TokenChannels { tokens, sinks });
     if let Some(stanza) = &config.auto_auth {
-        // The login may be in a namespace above that of the secrets.
-        let mut at_login = shared.clone();
-        if let Some(namespace) = stanza.method.namespace.clone().filter(|name| !name.is_empty()) {
-            at_login.client = shared.client.with(|settings| settings.namespace = Some(namespace));
-        }
+        let at_login = auto_auth::at_login(&shared, &stanza.method);
         makers.spawn(auto_auth::run(at_login.clone(), Arc::clone(&config), Arc::clone(&outlets), former));
         makers.spawn(sink::run(at_login, Arc::clone(&config), written));
     }

@@ -92,8 +92,8 @@ fn rewrite_for_clap(root: &clap::Command, args: Vec<String>) -> Result<Vec<Strin
             break;
         } else {
             let rest: Vec<String> = args.by_ref().collect();
-            // The words after the host are flags of OpenSSH.
-            if command.get_name() == "ssh" {
+            // The words after the host are flags of OpenSSH, and those after a program are its own.
+            if matches!(command.get_name(), "ssh" | "run") {
                 end_flags(&mut plain, std::iter::once(arg).chain(rest), None);
                 continue;
             }
@@ -203,11 +203,13 @@ const MAY_BE_EMPTY: &[&str] = &[
     "description",
     "entity",
     "from",
+    "from-version",
     "namespace",
     "pgp-key",
     "request",
     "root-token-pgp-key",
     "snapshot-id",
+    "to-version",
     "token",
 ];
 

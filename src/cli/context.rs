@@ -71,7 +71,7 @@ pub struct GlobalFlags {
     /// Print only this field, without a newline when standard output is not a terminal.
     #[arg(long, global = true, value_name = "string", help_heading = OUTPUT)]
     pub field: Option<String>,
-    /// Print as "table", "json", "yaml" or "pretty"; `read` also supports "raw". Also from VAULT_FORMAT.
+    /// Print as "table", "json", "yaml" or "pretty"; `read` also supports "raw", and `kv get` "env". Also from VAULT_FORMAT.
     #[arg(long, global = true, value_name = "string", help_heading = OUTPUT)]
     pub format: Option<String>,
     /// Print more details; also from VAULT_DETAILED.

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde_json::{Map, Value};
 
-use super::Failure;
+use super::{Failure, env_file};
 use holdfast_base::runtime::Runtime;
 
 /// The fields of `sys/` and `auth/` whose files are text, which an editor may have saved with a byte order mark.
@@ -31,6 +31,29 @@ const TEXT_FIELDS: [&str; 17] = [
     "token_reviewer_jwt",
 ];
 
+/// The format of an argument that is a whole file.
+#[derive(Clone, Copy, Debug)]
+pub enum FileFormat {
+    Json,
+    Env,
+}
+
+impl FileFormat {
+    pub fn parse(name: &str) -> Result<FileFormat, String> {
+        match name {
+            "json" => Ok(FileFormat::Json),
+            "env" => Ok(FileFormat::Env),
+            _ => Err("expected json or env".into()),
+        }
+    }
+
+    fn read(self, bytes: &[u8]) -> Result<Map<String, Value>, String> {
+        let FileFormat::Env = self else { return parse_object(bytes) };
+        let variables = Some(env_file::parse(&decode_text(bytes)?)?).filter(|variables| !variables.is_empty());
+        Ok(variables.ok_or("it has no variables")?.into_iter().map(|(name, value)| (name, value.into())).collect())
+    }
+}
+
 /// Parses the arguments. A key that is given several times becomes a list. Values keep their bytes.
 pub async fn parse(runtime: &Runtime, args: &[String]) -> Result<Map<String, Value>, Failure> {
     parse_for_path(runtime, args, "").await
@@ -38,17 +61,39 @@ pub async fn parse(runtime: &Runtime, args: &[String]) -> Result<Map<String, Val
 
 /// Like [`parse`], but decodes the files of policies, keys and tokens if `path` is not that of a secrets engine.
 pub async fn parse_for_path(runtime: &Runtime, args: &[String], path: &str) -> Result<Map<String, Value>, Failure> {
+    parse_with_format(runtime, args, path, FileFormat::Json).await
+}
+
+/// Like [`parse_kv`], with whole files in this format.
+pub async fn parse_secret(
+    runtime: &Runtime,
+    args: &[String],
+    format: FileFormat,
+) -> Result<Map<String, Value>, Failure> {
+    parse_with_format(runtime, args, "", format).await.map_err(|failure| failure.context(PARSE_FAILED))
+}
+
+async fn parse_with_format(
+    runtime: &Runtime,
+    args: &[String],
+    path: &str,
+    format: FileFormat,
+) -> Result<Map<String, Value>, Failure> {
     let is_engine = !path.starts_with("sys/") && !path.starts_with("auth/") || path == "sys/wrapping/wrap";
     let mut data = Map::new();
     let mut stdin = Stdin::default();
     for arg in args {
         let bad = |reason: String| Failure::local(format!("invalid key/value pair {arg:?}: {reason}"));
         if arg == "-" {
-            data.extend(parse_object(&stdin.take().map_err(bad)?).map_err(bad)?);
+            data.extend(format.read(&stdin.take().map_err(bad)?).map_err(bad)?);
             continue;
         }
         if let Some(path) = arg.strip_prefix('@') {
-            data.extend(parse_object(&read_file_or_stdin(runtime, path).await.map_err(bad)?).map_err(bad)?);
+            let is_misread = matches!(format, FileFormat::Json) && path.contains(".env");
+            let advice =
+                if is_misread { ". For a .env file, \"kv put\" and \"kv patch\" take -format-in=env" } else { "" };
+            let bytes = read_file_or_stdin(runtime, path).await.map_err(bad)?;
+            data.extend(format.read(&bytes).map_err(|reason| bad(reason + advice))?);
             continue;
         }
         let (key, value) = arg.split_once('=').ok_or_else(|| bad("format must be key=value".to_string()))?;
@@ -59,7 +104,13 @@ pub async fn parse_for_path(runtime: &Runtime, args: &[String], path: &str) -> R
             false => decode_text(bytes),
         };
         let value = match value {
-            "-" => read_value(&stdin.take().map_err(bad)?).map_err(bad)?,
+            // The command before the pipe has probably failed.
+            "-" | "@/dev/stdin" => match &stdin.take().map_err(bad)?[..] {
+                b"" | b"\n" | b"\r\n" => {
+                    return Err(bad(format!("standard input is empty. For an empty value write {key}=")));
+                }
+                bytes => read_value(bytes).map_err(bad)?,
+            },
             _ if value.starts_with('@') => {
                 let bytes = read_bytes(runtime, &value[1..]).await.map_err(|error| {
                     let reason = io_error_reason(&error);

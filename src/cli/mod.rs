@@ -13,6 +13,7 @@ pub mod completion;
 pub mod context;
 pub mod data;
 pub mod env;
+pub mod env_file;
 pub mod help;
 pub mod output;
 pub mod policy_format;

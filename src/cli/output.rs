@@ -24,7 +24,11 @@ pub enum Format {
     Pretty,
     /// The unchanged bytes of the answer; only for `read`.
     Raw,
+    /// Lines of a `.env` file; only for `kv get`.
+    Env,
 }
+
+pub const ONLY_KV_GET: &str = "Only \"kv get\" supports the -format=env option.";
 
 impl Format {
     pub fn parse(name: &str) -> Result<Format, Failure> {
@@ -34,8 +38,9 @@ impl Format {
             "yaml" | "yml" => Ok(Format::Yaml),
             "pretty" => Ok(Format::Pretty),
             "raw" => Ok(Format::Raw),
+            "env" => Ok(Format::Env),
             _ => {
-                let names = ["table", "json", "yaml", "pretty", "raw"];
+                let names = ["table", "json", "yaml", "pretty", "raw", "env"];
                 Err(Failure::local(suggest::add_suggestion(
                     format!("Invalid output format: {name}"),
                     name,
@@ -150,6 +155,7 @@ pub fn print_structured(context: &Context, data: &impl Serialize) -> Outcome {
         }
         Format::Pretty => Err(Failure::local("Could not parse output: cannot use the pretty formatter for this type")),
         Format::Raw => Err(Failure::local("This command does not support the -format=raw option.")),
+        Format::Env => Err(Failure::local(ONLY_KV_GET)),
         Format::Json | Format::Table => {
             print_line(&format_json(data));
             Ok(0)

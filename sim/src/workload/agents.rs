@@ -82,7 +82,14 @@ impl Caller {
             runtime.disk.replace(Path::new(file), text.into()).await.expect("a disk in memory");
         }
         let environment = BTreeMap::new();
-        let config = holdfast_config::agent::load(&runtime.disk, &["/agent.json".into()], &environment, &[]).await;
+        let config = holdfast_config::agent::load(
+            &runtime.disk,
+            &["/agent.json".into()],
+            &environment,
+            &[],
+            holdfast_config::agent::Purpose::Agent,
+        )
+        .await;
         let mut server = ClientConfig::at(self.http.url(self.load.cluster.address(self.draw_node())));
         server.tls.skip_verify = true;
         let (client, reloads) = (Client::new(runtime.clone(), server), watch::channel(0).1);

@@ -240,22 +240,29 @@ async fn unwrap_secret_id(
 /// Returns an existing token from a file, in the same form as the result of a login.
 async fn load_token_file(shared: &AgentContext, client: &Client, path: &Path) -> Result<LoginResult, String> {
     let token = read_trimmed(shared, path).await?;
+    look_up(client, &token)
+        .await
+        .map(LoginResult::Token)
+        .map_err(|error| format!("the token of {}: {error}", path.display()))
+}
+
+pub(super) async fn look_up(client: &Client, token: &Secret) -> Result<ApiAuth, String> {
     let client = client.with(|config| config.token = token.clone());
     let answer = client.send(ApiRequest::get("auth/token/lookup-self")).await;
-    let secret = answer.map_err(|error| format!("the token of {}: {}", path.display(), format_error(&error)))?.secret();
+    let secret = answer.map_err(|error| format_error(&error))?.secret();
     let data: Map<String, Value> = secret.and_then(|secret| secret.data).unwrap_or_default();
     let ttl = data.get("ttl").and_then(Value::as_i64).unwrap_or(0);
     // The TTL is also zero for a token that never expires.
     if ttl <= 0 && data.get("expire_time").is_some_and(|end| !end.is_null()) {
-        return Err(format!("the token of {} has expired", path.display()));
+        return Err("it has expired".into());
     }
-    Ok(LoginResult::Token(ApiAuth {
+    Ok(ApiAuth {
         client_token: token.danger_expose_text().to_string(),
         accessor: data.get("accessor").and_then(Value::as_str).unwrap_or_default().to_string(),
         lease_duration: ttl,
         renewable: data.get("renewable").and_then(Value::as_bool).unwrap_or(false),
         ..ApiAuth::default()
-    }))
+    })
 }
 
 fn to_login_result(secret: ApiSecret) -> Result<LoginResult, String> {

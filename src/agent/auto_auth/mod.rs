@@ -22,7 +22,7 @@ use crate::client::secret::ApiAuth;
 use crate::client::{ApiRequest, Client, ClientError};
 use holdfast_base::runtime::Entropy;
 use holdfast_base::secret::Secret;
-use holdfast_config::agent::{AgentConfig, AutoAuth, Method, MethodKind};
+use holdfast_config::agent::{AgentConfig, AutoAuth, Method, MethodKind, Purpose};
 
 /// Channels through which the parts of the agent get each new token.
 pub(super) struct TokenChannels {
@@ -45,11 +45,27 @@ enum RenewalEnd {
     NewCredentials,
 }
 
+/// Returns the context for a login, whose namespace may be above that of the secrets.
+pub(super) fn at_login(shared: &AgentContext, method: &Method) -> AgentContext {
+    let Some(namespace) = method.namespace.clone().filter(|name| !name.is_empty()) else { return shared.clone() };
+    AgentContext { client: shared.client.with(|settings| settings.namespace = Some(namespace)), ..shared.clone() }
+}
+
+/// Renews a token that no login can replace.
+pub(super) async fn keep_token(shared: AgentContext, token: Secret) {
+    let reason = match method::look_up(&shared.client, &token).await {
+        Ok(auth) if keep_renewing(&shared, &auth).await == RenewalEnd::Refused => "the server refuses it".into(),
+        Ok(_) => "it expires soon".into(),
+        Err(reason) => reason,
+    };
+    tracing::warn!("cannot keep the token, whose leases end with it: {reason}");
+}
+
 /// Logs in whenever a new token is needed, until the agent is stopped; with `exit_after_auth` only once. The `former`
 /// token of the agent's previous run is used again as long as the server accepts it.
 ///
 /// # Errors
-/// If a login fails and `exit_on_err` is set.
+/// If a login fails and `exit_on_err` is set. For [`Purpose::Login`], if the first login fails.
 pub(super) async fn run(
     shared: AgentContext,
     config: Arc<AgentConfig>,
@@ -75,9 +91,10 @@ pub(super) async fn run(
             } => answer,
         };
         shared.logins.record(answer.is_ok());
+        let gives_up = if config.purpose == Purpose::Login { number == 0 } else { method.exit_on_err };
         let granted = match answer {
             Ok(granted) => granted,
-            Err(error) if method.exit_on_err => return Err(format!("the agent could not log in: {error}")),
+            Err(error) if gives_up => return Err(format!("the agent could not log in: {error}")),
             Err(error) => {
                 let pause = backoff(method, failed, &shared.runtime.entropy);
                 tracing::error!(

@@ -50,13 +50,6 @@ pub fn find_in_file(file: &[u8], receipts: &[u8], id: &str) -> Option<(Leaf, Str
     (issued.certificate == leaf.certificate && receipt["has_key"] == leaf.key.is_some()).then_some((leaf, chain))
 }
 
-/// Returns the serial number of the first CA of a chain, as the API shows it.
-pub fn issuer_serial(chain: &str) -> Option<String> {
-    let issuer = pem::parse(chain).ok()?;
-    let number = parse(&issuer)?.raw_serial_as_string();
-    Some(number.strip_prefix("00:").unwrap_or(&number).to_string())
-}
-
 impl Leaf {
     /// Returns the only leaf among the PEM blocks of a text.
     pub fn find(text: &[u8]) -> Option<Leaf> {
@@ -68,6 +61,12 @@ impl Leaf {
             }
             _ => None,
         }
+    }
+
+    /// Returns the serial number, as the API shows it.
+    pub fn serial(&self) -> Option<String> {
+        let number = parse(&self.certificate)?.raw_serial_as_string();
+        Some(number.strip_prefix("00:").unwrap_or(&number).to_string())
     }
 
     /// Returns `None` if the certificate has expired or is about to.

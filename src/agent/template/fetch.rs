@@ -75,7 +75,7 @@ pub async fn fetch(
 ) -> Result<FetchedData, FetchError> {
     let runtime = client.runtime();
     let secret = match query {
-        Query::Read(path) => read_secret(client, path).await?,
+        Query::Read(path) => read_secret(client, path).await?.0,
         Query::Write(path, arguments) => {
             // KV version 2 expects the pairs in a field of their own.
             let (to, body) = match kv2_mount(client, path).await? {
@@ -148,35 +148,47 @@ pub async fn fetch(
     Ok(FetchedData { value: response::secret_to_value(&secret), mark, next, after, origin })
 }
 
-/// Renews a lease. Returns its new duration.
-pub async fn renew_lease(client: &Client, lease: &str) -> Result<Duration, FetchError> {
+/// Renews a lease whose first duration was `length`. Returns the next action, and the time until then.
+pub async fn renew(
+    client: &Client,
+    lease: &str,
+    length: Duration,
+    times: RefreshSettings,
+) -> Result<(RefreshAction, Duration), FetchError> {
     let renewed = client.send(ApiRequest::put("sys/leases/renew", json!({ "lease_id": lease }))).await?;
     let seconds = renewed.secret().map_or(0, |secret| secret.lease_duration);
-    Ok(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
+    let renewed = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
+    // If a renewal grants much less time, the lease is close to its maximum TTL.
+    Ok(match renewed < length / 2 {
+        true => (RefreshAction::Fetch, renewed.mul_f64(times.part)),
+        false => (RefreshAction::Renew(lease.to_string(), length), renewed.mul_f64(2.0 / 3.0)),
+    })
 }
 
-async fn read_secret(client: &Client, path: &str) -> Result<ApiSecret, FetchError> {
+/// Returns the answer, and whether it is one of KV version 2.
+pub async fn read_secret(client: &Client, path: &str) -> Result<(ApiSecret, bool), FetchError> {
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
-    let mut request = ApiRequest::get(resolve_kv_path(client, path, "data").await?);
+    let (resolved, is_versioned) = resolve_kv_path(client, path, "data").await?;
+    let mut request = ApiRequest::get(resolved);
     for (key, value) in encode::pairs(query) {
         request = request.query(key, value);
     }
     match client.send(request).await {
-        Ok(answer) => answer.secret().ok_or_else(|| format!("there is no secret at {path:?}").into()),
+        Ok(answer) => Ok((answer.secret().ok_or_else(|| format!("there is no secret at {path:?}"))?, is_versioned)),
         Err(error) if error.status() == Some(404) => Err(format!("there is no secret at {path:?}").into()),
         Err(error) => Err(error.into()),
     }
 }
 
 async fn list_secrets(client: &Client, path: &str) -> Result<Option<ApiSecret>, FetchError> {
-    let path = resolve_kv_path(client, path, "metadata").await?;
+    let (path, _) = resolve_kv_path(client, path, "metadata").await?;
     Ok(client.logical(ApiRequest::list(path)).await?)
 }
 
-/// Returns the API path for a path in a template: KV version 2 has `data` or `metadata` after the mount.
-async fn resolve_kv_path(client: &Client, path: &str, part: &str) -> Result<String, FetchError> {
+/// Returns the API path for a path in a template, and whether it is one of KV version 2, with `part` after the mount.
+async fn resolve_kv_path(client: &Client, path: &str, part: &str) -> Result<(String, bool), FetchError> {
     let mount = kv2_mount(client, path).await?;
-    Ok(mount.map_or_else(|| path.to_string(), |mount| kv2_path(&mount, path, part)))
+    Ok(mount.map_or_else(|| (path.to_string(), false), |mount| (kv2_path(&mount, path, part), true)))
 }
 
 /// Returns the mount of a path, if it is KV version 2.
@@ -222,7 +234,7 @@ async fn issue_certificate(
         let receipts = disk.read(&certificate::receipts_path(file)).await.unwrap_or_default();
         if let Some((found, chain)) =
             certificate::find_in_file(&text, &receipts, &certificate::request_id(path, arguments))
-            && has_issuer(client, path, &chain).await == Some(true)
+            && is_of_mount(client, path, &found, &chain).await == Some(true)
             && let Some(found) = found.with_chain(&chain, clock.now())
         {
             return Ok(held(found));
@@ -235,13 +247,16 @@ async fn issue_certificate(
     found.map(held).ok_or_else(|| format!("{path:?} returned no certificate").into())
 }
 
-/// Returns whether the mount of `path` still has the first CA of `chain`. It may have been created anew.
-async fn has_issuer(client: &Client, path: &str, chain: &str) -> Option<bool> {
+/// Returns whether the mount of `path` still has the CA or the certificate. It may have been created anew. These
+/// reads need no permission.
+async fn is_of_mount(client: &Client, path: &str, leaf: &certificate::Leaf, chain: &str) -> Option<bool> {
     let (front, _) = path.rsplit_once("/issue/").or_else(|| path.rsplit_once("/sign/"))?;
     let mount = front.rsplit_once("/issuer/").map_or(front, |(mount, _)| mount);
-    let (listed, serial) =
-        (client.logical(ApiRequest::list(format!("{mount}/issuers"))).await.ok()??, certificate::issuer_serial(chain)?);
-    Some(listed.get("key_info")?.as_object()?.values().any(|issuer| issuer["serial_number"] == *serial))
+    let read = async |name: String| {
+        let answer = client.logical(ApiRequest::get(format!("{mount}/cert/{name}"))).await.ok()??;
+        pem::parse(answer.get("certificate")?.as_str()?).ok()
+    };
+    Some(read("ca".into()).await == Some(pem::parse(chain).ok()?) || read(leaf.serial()?).await.is_some())
 }
 
 /// Joins the texts and lists of texts in these fields.

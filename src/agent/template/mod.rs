@@ -5,10 +5,10 @@
 //! the next answer is due.
 
 mod certificate;
-mod fetch;
+pub(super) mod fetch;
 mod output;
 mod plugin;
-mod response;
+pub(super) mod response;
 #[cfg(test)]
 mod tests;
 
@@ -45,9 +45,6 @@ const BACKOFF: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(
 
 /// After an event, each agent waits a random part of this time, so that they do not all read at once.
 const EVENT_SPREAD: Duration = Duration::from_millis(400);
-
-/// Number of events that may wait for the end of a rendering.
-const EVENTS_WAITING: usize = 4096;
 
 /// Renders the files of the `template` stanzas, and renders them again when their secrets change.
 pub async fn run(shared: AgentContext, config: Arc<AgentConfig>) -> TaskResult {
@@ -233,7 +230,7 @@ impl Renderer {
             command: None,
             variables,
             rendered_variables: BTreeMap::new(),
-            times: RefreshSettings { every: all.static_secret_render_interval, part: all.lease_renewal_threshold },
+            times: RefreshSettings::of(all),
             requests: usize::try_from(all.max_connections_per_host).unwrap_or(usize::MAX).max(1),
             retries: config.vault.retries,
             exits_on_failure: all.exit_on_retry_failure,
@@ -248,7 +245,7 @@ impl Renderer {
 
     async fn run(mut self) -> TaskResult {
         let (mut number, mut client) = (0, self.shared.client.clone());
-        let ((sender, mut notices), mut subscription) = (mpsc::channel(EVENTS_WAITING), JoinSet::new());
+        let ((sender, mut notices), mut subscription) = (mpsc::channel(events::WAITING_MAX), JoinSet::new());
         if self.follows_events {
             let pass_on = move |notice| matches!(notice, Notice::Heartbeat) || sender.try_send(notice).is_ok();
             subscription.spawn(events::follow(self.shared.clone(), pass_on));
@@ -575,7 +572,9 @@ impl Renderer {
             let files = if entry.value.is_none() { files } else { Vec::new() };
             self.in_flight.push(Box::pin(async move {
                 let step = match &next {
-                    RefreshAction::Renew(lease, length) => renew(&client, lease, *length, times).await,
+                    RefreshAction::Renew(lease, length) => fetch::renew(&client, lease, *length, times)
+                        .await
+                        .map(|(next, after)| RefreshResult::Renewed(next, after)),
                     RefreshAction::Fetch => {
                         fetch::fetch(&client, &query, &files, times).await.map(RefreshResult::Fetched)
                     }
@@ -654,23 +653,9 @@ enum RefreshResult {
     Renewed(RefreshAction, Duration),
 }
 
-async fn renew(
-    client: &Client,
-    lease: &str,
-    length: Duration,
-    times: RefreshSettings,
-) -> Result<RefreshResult, FetchError> {
-    let renewed = fetch::renew_lease(client, lease).await?;
-    // If a renewal grants much less time, the lease is close to its maximum TTL.
-    Ok(match renewed < length / 2 {
-        true => RefreshResult::Renewed(RefreshAction::Fetch, renewed.mul_f64(times.part)),
-        false => RefreshResult::Renewed(RefreshAction::Renew(lease.to_string(), length), renewed.mul_f64(2.0 / 3.0)),
-    })
-}
-
 /// Returns the pause after this number of failures. It is up to a quarter shorter by chance, so that agents that
 /// failed in the same outage do not retry at the same time.
-fn backoff(shared: &AgentContext, failures: u32) -> Duration {
+pub(super) fn backoff(shared: &AgentContext, failures: u32) -> Duration {
     let pause = BACKOFF[0].saturating_mul(2_u32.saturating_pow(failures)).min(BACKOFF[1]);
     pause.mul_f64(1.0 - shared.runtime.entropy.random_below(250) as f64 / 1000.0)
 }

@@ -10,6 +10,7 @@ use serde_json::{Map, Value as Json};
 use crate::client::ApiSecret;
 use crate::client::secret::{ApiAuth, WrapInfo};
 use holdfast_base::runtime::UnixTime;
+use holdfast_config::agent::TemplateConfig;
 use holdfast_config::template::{Record, Value};
 
 /// Returns the value of the template function `secret`.
@@ -88,6 +89,12 @@ pub struct RefreshSettings {
     pub every: Duration,
     /// The part of its duration after which an answer that cannot be renewed is read again.
     pub part: f64,
+}
+
+impl RefreshSettings {
+    pub fn of(config: &TemplateConfig) -> RefreshSettings {
+        RefreshSettings { every: config.static_secret_render_interval, part: config.lease_renewal_threshold }
+    }
 }
 
 /// Returns the next action for an answer, and the time until then.

@@ -63,27 +63,34 @@ async fn serve(context: &Context, flags: Flags, name: &str, limit: impl Fn(Agent
     }
     let (log, variables) = (flags.log.into_args(&context.env), context.env.all());
     let failed = |error: String| Failure::local(format!("Error starting {name}: {error}"));
-    let has_namespace = context.global.namespace.is_some() || context.env.setting("NAMESPACE").is_some();
-    let adjust = |mut config: AgentConfig| {
-        // The flag and the variable also replace the namespace of the login.
-        if let Some(auto_auth) = config.auto_auth.as_mut().filter(|_| has_namespace) {
-            auto_auth.method.namespace = None;
-        }
-        limit(config)
-    };
+    let adjust = |config| limit(with_namespace(context, config));
     let load = || async { agent::load(&context.runtime, &files, &log, &variables).await.map(&adjust) };
     let mut config = load().await.map_err(failed)?;
     config.exit_after_auth |= flags.exit_after_auth;
-    let client = context
-        .agent_settings(|name| vault_stanza_setting(&config, name))
-        .map_err(|failure| failed(failure.message))?;
-    let client = Client::new(context.runtime.clone(), client);
-    client.prepare().await.map_err(|error| failed(error.to_string()))?;
+    let client = connect(context, &config).await.map_err(failed)?;
     let load_again = || async {
         server::check_rereadable(&files)?;
         load().await
     };
     agent::serve(config, client, (*variables).clone(), load_again).await.map_err(failed)
+}
+
+/// The flag and the variable for the namespace also replace that of the login.
+pub(super) fn with_namespace(context: &Context, mut config: AgentConfig) -> AgentConfig {
+    let has_namespace = context.global.namespace.is_some() || context.env.setting("NAMESPACE").is_some();
+    if let Some(auto_auth) = config.auto_auth.as_mut().filter(|_| has_namespace) {
+        auto_auth.method.namespace = None;
+    }
+    config
+}
+
+/// Returns a client for the server of a configuration, without a token.
+pub(super) async fn connect(context: &Context, config: &AgentConfig) -> Result<Client, String> {
+    let settings =
+        context.agent_settings(|name| vault_stanza_setting(config, name)).map_err(|failure| failure.message)?;
+    let client = Client::new(context.runtime.clone(), settings);
+    client.prepare().await.map_err(|error| error.to_string())?;
+    Ok(client)
 }
 
 /// Returns a setting of the `vault` stanza, by the name of the environment variable for it.

@@ -3,15 +3,18 @@
 use serde_json::{Map, Value, json};
 
 use super::data::{ListingKind, empty_listing_message};
+use super::kv_compare::{self, Diff, Promote};
 use super::kv_metadata::{self, Metadata};
 use super::kv_path::KvPath;
 use super::kv_transfer::{self, Transfer};
 use super::kv_tree::{self, Search};
 use super::{exact_args, mount, split_first_arg};
+use crate::agent::variables;
 use crate::cli::args::list_entries;
 use crate::cli::context::Context;
+use crate::cli::data::FileFormat;
 use crate::cli::output::{self, Format};
-use crate::cli::{Failure, Outcome, data, table};
+use crate::cli::{Failure, Outcome, data, env_file, table};
 use crate::client::{ApiRequest, ApiSecret, Client};
 
 /// Interact with the key-value store.
@@ -23,6 +26,8 @@ pub enum Kv {
     Delete(Delete),
     /// Permanently remove one or more versions in the KV store.
     Destroy(VersionsArgs),
+    /// Compare two secrets, versions or folders.
+    Diff(Diff),
     /// Turn on versioning for a KV store.
     EnableVersioning(EnableVersioning),
     /// Retrieve data from the KV store.
@@ -36,6 +41,8 @@ pub enum Kv {
     Move(Transfer),
     /// Set or update data in the KV store without overwriting.
     Patch(Patch),
+    /// Write keys of one secret into a new version of another.
+    Promote(Promote),
     /// Set or update data in the KV store.
     Put(Put),
     /// Roll back to a previous version of data.
@@ -60,6 +67,9 @@ pub struct MountFlag {
 pub struct Get {
     #[command(flatten)]
     mount: MountFlag,
+    /// With -format=env: allow a variable that can load code, such as NODE_OPTIONS. May be given several times.
+    #[arg(long, value_name = "string")]
+    allow: Vec<String>,
     /// The version to read. The default is the newest.
     #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer)]
     version: Option<i64>,
@@ -74,6 +84,9 @@ pub struct Put {
     /// Write only if this is the current version; 0 means that the secret must not exist.
     #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer)]
     cas: Option<i64>,
+    /// The format of @FILE and of standard input: "json" or "env".
+    #[arg(long, value_name = "string", default_value = "json", value_parser = FileFormat::parse)]
+    format_in: FileFormat,
     #[arg(value_name = "KEY [DATA]")]
     args: Vec<String>,
 }
@@ -91,6 +104,9 @@ pub struct Patch {
     /// A key to remove. May be given several times.
     #[arg(long, value_name = "string")]
     remove_data: Vec<String>,
+    /// The format of @FILE and of standard input: "json" or "env".
+    #[arg(long, value_name = "string", default_value = "json", value_parser = FileFormat::parse)]
+    format_in: FileFormat,
     #[arg(value_name = "KEY [DATA]")]
     args: Vec<String>,
 }
@@ -163,6 +179,8 @@ pub async fn run(context: &Context, kv: Kv) -> Outcome {
         Kv::Search(args) => kv_tree::search(context, args).await,
         Kv::Move(args) => kv_transfer::run(context, args, kv_transfer::MOVE).await,
         Kv::Copy(args) => kv_transfer::run(context, args, kv_transfer::COPY).await,
+        Kv::Diff(args) => kv_compare::diff(context, args).await,
+        Kv::Promote(args) => kv_compare::promote(context, args).await,
         Kv::Rollback(args) => rollback(context, args).await,
     }
 }
@@ -181,6 +199,11 @@ async fn get(context: &Context, get: Get) -> Outcome {
     let Some(secret) = answer else {
         return Err(Failure::server(format!("No value found at {path}")));
     };
+    let data = if place.v2 { secret.get("data").and_then(Value::as_object) } else { secret.data.as_ref() };
+    if context.format == Format::Env {
+        let data = data.ok_or_else(|| Failure::server(format!("No data found at {path}")))?;
+        return print_variables(context, data, &get.allow).map_err(|failure| failure.context(&path));
+    }
     if let Some(name) = context.field() {
         return get_field(context, &secret, name, &place, &path);
     }
@@ -197,9 +220,20 @@ async fn get(context: &Context, get: Get) -> Outcome {
         print_section("Metadata", metadata);
         output::print_line("");
     }
-    let data = if place.v2 { secret.get("data").and_then(Value::as_object) } else { secret.data.as_ref() };
     if let Some(data) = data {
         print_section("Data", data);
+    }
+    Ok(0)
+}
+
+fn print_variables(context: &Context, data: &Map<String, Value>, allowed: &[String]) -> Outcome {
+    let mut data = data.clone();
+    if let Some(field) = context.field() {
+        let pair = data.remove_entry(field).ok_or_else(|| Failure::local(format!("Field {field:?} not present")))?;
+        data = Map::from_iter([pair]);
+    }
+    for (name, value) in variables::from_secret(&data, "", allowed).map_err(Failure::local)? {
+        output::print_line(&env_file::format_line(&name, &value));
     }
     Ok(0)
 }
@@ -221,7 +255,7 @@ fn get_field(context: &Context, secret: &ApiSecret, name: &str, place: &KvPath, 
 
 async fn put(context: &Context, put: Put) -> Outcome {
     let (path, rest) = split_first_arg(put.args, ">1")?;
-    let data = data::parse_kv(&context.runtime, &rest).await?;
+    let data = data::parse_secret(&context.runtime, &rest, put.format_in).await?;
     if rest.is_empty() {
         return Err(Failure::local("Must supply data"));
     }
@@ -286,7 +320,7 @@ fn show_written(context: &Context, answer: Option<ApiSecret>, path: &str, v2: bo
 
 async fn patch(context: &Context, patch: Patch) -> Outcome {
     let (path, rest) = split_first_arg(patch.args, ">1")?;
-    let mut data = data::parse_kv(&context.runtime, &rest).await?;
+    let mut data = data::parse_secret(&context.runtime, &rest, patch.format_in).await?;
     if data.is_empty() && patch.remove_data.is_empty() {
         return Err(Failure::local("Must supply data"));
     }

@@ -42,32 +42,48 @@ pub async fn run(context: &Context, login: Login) -> Outcome {
         return Err(Failure::local("-no-store and -no-print cannot be used together"));
     }
     let method = login.method.trim().trim_end_matches('/').to_lowercase();
-    let path = login.path.as_deref().map_or(method.as_str(), |path| path.trim_matches('/')).to_string();
-    if login_methods::find(&method).is_none() {
+    let args = parse_arguments(context, &method, &login.args).await?;
+    let client = context.client().await?;
+    let secret = authenticate(context, &client, &method, login.path.as_deref(), args, login.token_only).await?;
+    finish_login(context, &client, &login, &secret).await
+}
+
+/// Returns the answer of a login, after its second factor.
+pub(super) async fn authenticate(
+    context: &Context,
+    client: &Client,
+    method: &str,
+    path: Option<&str>,
+    args: Map<String, Value>,
+    token_only: bool,
+) -> Result<ApiSecret, Failure> {
+    let path = path.map_or(method, |path| path.trim_matches('/'));
+    let secret = match method {
+        "token" => log_in_with_token(context, client, args, token_only).await,
+        "oidc" => login_oidc::log_in(context, client, path, &args).await,
+        _ => log_in_with_method(context, client, method, path, args).await,
+    };
+    let secret = match secret {
+        Err(failure) if failure.instead.is_none() => return Err(failure.context("Error authenticating")),
+        secret => unwrap_login(context, client, secret?, token_only).await?,
+    };
+    complete_mfa(context, client, secret).await
+}
+
+pub(super) async fn parse_arguments(
+    context: &Context,
+    method: &str,
+    args: &[String],
+) -> Result<Map<String, Value>, Failure> {
+    if login_methods::find(method).is_none() {
         let text = format!(
             "Unknown auth method: {method}. Use \"{} auth list\" to see the complete list of auth\nmethods. Additionally, \
              some auth methods are only available via the HTTP API.",
             context.brand.program
         );
         let names = login_methods::METHODS.iter().map(|method| method.name);
-        return Err(Failure::local(suggest::add_suggestion(text, &method, "-method=", names)));
+        return Err(Failure::local(suggest::add_suggestion(text, method, "-method=", names)));
     }
-    let args = parse_arguments(context, &method, &login.args).await?;
-    let client = context.client().await?;
-    let secret = match method.as_str() {
-        "token" => log_in_with_token(context, &client, args, login.token_only).await,
-        "oidc" => login_oidc::log_in(context, &client, &path, &args).await,
-        _ => log_in_with_method(context, &client, &method, &path, args).await,
-    };
-    let secret = match secret {
-        Err(failure) if failure.instead.is_none() => return Err(failure.context("Error authenticating")),
-        secret => unwrap_login(context, &client, secret?, login.token_only).await?,
-    };
-    let secret = complete_mfa(context, &client, secret).await?;
-    finish_login(context, &client, &login, &secret).await
-}
-
-async fn parse_arguments(context: &Context, method: &str, args: &[String]) -> Result<Map<String, Value>, Failure> {
     match args {
         [dash] if dash == "-" && method == "token" => {
             let mut line = String::new();

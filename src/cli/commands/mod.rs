@@ -20,6 +20,7 @@ pub mod generate_root;
 pub(super) mod incident;
 mod key_share;
 pub mod kv;
+mod kv_compare;
 pub mod kv_metadata;
 pub mod kv_path;
 mod kv_transfer;
@@ -44,6 +45,7 @@ pub mod raft;
 mod recover;
 pub mod rekey;
 mod restore_report;
+mod run;
 pub mod secrets;
 pub mod server;
 pub mod snapshot;
@@ -76,6 +78,8 @@ pub(crate) enum ProgramCommand {
     Login(login::Login),
     /// Run the agent, which logs in for an application.
     Agent(agent::Agent),
+    /// Run a program with secrets in its environment.
+    Run(run::Run),
     /// Start a server.
     Server(server::Server),
     /// Print seal and HA status.
@@ -160,6 +164,10 @@ pub struct PrintToken {
 }
 
 pub(crate) async fn execute(context: &Context, command: ProgramCommand) -> Outcome {
+    // Otherwise a write would take effect, and then fail to print its answer.
+    if context.format == output::Format::Env && !matches!(command, ProgramCommand::Kv(kv::Kv::Get(_))) {
+        return Err(Failure::local(output::ONLY_KV_GET));
+    }
     match command {
         ProgramCommand::Read(args) => data::read(context, args).await,
         ProgramCommand::Write(args) => data::write(context, args).await,
@@ -168,6 +176,7 @@ pub(crate) async fn execute(context: &Context, command: ProgramCommand) -> Outco
         ProgramCommand::Unwrap(args) => data::unwrap(context, args).await,
         ProgramCommand::Login(args) => login::run(context, args).await,
         ProgramCommand::Agent(args) => agent::run(context, args).await,
+        ProgramCommand::Run(args) => run::run(context, args).await,
         ProgramCommand::Status(args) => status::run(context, args).await,
         ProgramCommand::Patch(args) => data::patch(context, args).await,
         ProgramCommand::Scan(args) => data::scan(context, args).await,

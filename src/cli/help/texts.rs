@@ -421,6 +421,38 @@ const PROGRAM: &[CommandHelp] = &[
         &[("Print it", "print token")],
     ),
     help_entry(
+        "run",
+        "Runs a program with the keys of secrets as its environment variables (preview). It writes no file, passes signals and \
+         the exit code on, and starts nothing if a secret is missing. Leases are renewed, and revoked at the end.",
+        &[
+            ("Shared values, then those of a stage", "run -path=secret/shop/common -path=secret/shop/dev -- ./server"),
+            ("Restart after each change", "run -watch -path=secret/shop/dev -- ./server"),
+            (
+                "DB_USERNAME and DB_PASSWORD, by a pod's login",
+                "run -method=kubernetes -auth=role=shop -auth=jwt=@token -path=DB_=database/creds/shop -- ./migrate",
+            ),
+        ],
+    ),
+    help_entry(
+        "kv diff",
+        "Prints the keys that were added, removed or changed from A to B, without their values (preview). Two paths that end \
+         with a slash are folders. With one path, it compares two of its versions.",
+        &[
+            ("Two stages", "kv diff secret/shop/dev secret/shop/prod"),
+            ("Two folders", "kv diff secret/dev/ secret/prod/"),
+            ("The last change, with its values", "kv diff -show-values secret/shop/prod"),
+        ],
+    ),
+    help_entry(
+        "kv promote",
+        "Writes keys of the source into a new version of the destination, which keeps its other keys and its history \
+         (preview). If somebody changes the destination meanwhile, nothing is written.",
+        &[
+            ("See what would change", "kv promote -dry-run secret/shop/dev secret/shop/prod"),
+            ("Promote two keys", "kv promote -keys=API_URL,TIMEOUT secret/shop/dev secret/shop/prod"),
+        ],
+    ),
+    help_entry(
         "events",
         "Follows changes of KV secrets (preview).",
         &[("Print all changes", "events subscribe 'kv*'")],

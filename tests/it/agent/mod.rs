@@ -1,5 +1,6 @@
 //! `holdfast agent` as a process, beside real servers.
 
 mod auto_auth;
-mod proxy;
+mod events;
+pub mod proxy;
 mod templates;

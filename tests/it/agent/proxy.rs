@@ -118,7 +118,7 @@ fn credentials(port: u16, token: &str) -> (String, String, bool) {
 }
 
 /// Creates accounts of a database at `database/creds/app`.
-fn give_accounts(cluster: &Cluster, server: &Postgres) {
+pub fn give_accounts(cluster: &Cluster, server: &Postgres) {
     let write = |path: &str, body| cluster.active().http("POST", path, &cluster.root, &body).ok();
     let url = format!("postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{}/postgres", server.port);
     write("sys/mounts/database", json!({ "type": "database" }));

@@ -5,6 +5,7 @@ mod allocations;
 mod audit_devices;
 mod bad_input;
 mod custom_backends;
+mod events;
 mod growth;
 #[cfg(feature = "mutants")]
 mod interruptions;

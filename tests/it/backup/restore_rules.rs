@@ -98,8 +98,10 @@ async fn a_restore_pauses_the_expiry_of_its_leases_and_scheduled_rotations() {
     end_pause(node.core(), &skipped).await;
     wait_until("the held lease ends", async || !node.has_key_with(&held).await).await;
     assert_ne!(signing_key(&node).await, first_key);
+    wait_until("the key is rotated", async || version(&node).await == 2).await;
+    // By this clock the second version is from the future, and so due.
     let (node, _) = restart_at(node, 65).await;
-    wait_until("a restart begins no pause", async || version(&node).await == 2).await;
+    wait_until("a restart begins no pause", async || version(&node).await == 3).await;
 }
 
 #[tokio::test]

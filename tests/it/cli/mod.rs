@@ -2,6 +2,9 @@
 
 mod bench;
 mod commands;
+mod kv_compare;
 mod multi_step_commands;
 mod policy_analysis;
+mod run;
 mod server_process;
+mod user;

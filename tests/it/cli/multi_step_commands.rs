@@ -1,57 +1,14 @@
 //! Commands that send several requests to a real server: `pki`, `agent generate-config` and `proxy`.
 
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::path::Path;
+use std::process::Stdio;
 
 use serde_json::{Value, json};
 
+use super::user::User;
 use crate::support::http::send_raw;
 use crate::support::ports::Ports;
 use crate::support::{Cluster, assert_contains_all, poll_until};
-
-/// A user with a token file in the home directory.
-struct User {
-    home: PathBuf,
-    address: String,
-}
-
-impl User {
-    fn of(cluster: &Cluster) -> User {
-        let home = cluster.folder.path().join("user");
-        std::fs::create_dir(&home).expect("a folder");
-        std::fs::write(home.join(".vault-token"), &cluster.root).expect("a file");
-        User { home, address: cluster.active().address() }
-    }
-
-    fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
-        command
-            .env_clear()
-            .envs(crate::support::NO_METADATA)
-            .env("PATH", "/usr/bin:/bin")
-            .env("HOME", &self.home)
-            .env("VAULT_ADDR", &self.address);
-        command.args(args).current_dir(&self.home).stdin(Stdio::null());
-        command
-    }
-
-    fn run(&self, args: &[&str]) -> Output {
-        self.command(args).output().expect("the client runs")
-    }
-
-    /// Returns the output of a command that must have succeeded.
-    #[track_caller]
-    fn ok(&self, args: &[&str]) -> String {
-        let output = self.run(args);
-        assert!(output.status.success(), "{args:?}: {output:?}");
-        String::from_utf8(output.stdout).expect("text")
-    }
-
-    #[track_caller]
-    fn json(&self, args: &[&str]) -> Value {
-        serde_json::from_str(&self.ok(args)).expect("JSON")
-    }
-}
 
 #[test]
 fn intermediate_cas_are_created_and_checked_across_mounts() {

@@ -2,17 +2,18 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::json;
 
+use super::process::Running;
 use super::{Cluster, poll_until};
 
 /// A running agent. It is killed when it is dropped. Its log is printed if the test failed.
 pub struct Agent {
     pub folder: PathBuf,
-    child: Child,
+    process: Running,
 }
 
 impl Agent {
@@ -41,14 +42,14 @@ impl Agent {
         command.envs(variables.iter().copied());
         command.args(["agent", "-config=agent.hcl"]).stdin(Stdio::null());
         command.stdout(output.try_clone().expect("a file")).stderr(output);
-        Agent { folder: folder.to_path_buf(), child: command.spawn().expect("the agent starts") }
+        Agent { folder: folder.to_path_buf(), process: Running(command.spawn().expect("the agent starts")) }
     }
 
     /// Waits until the agent accepts connections on a port.
     #[track_caller]
     pub fn wait_for_port(&mut self, port: u16) {
         poll_until("the agent listens", 20, || {
-            if let Some(status) = self.child.try_wait().expect("a child") {
+            if let Some(status) = self.process.0.try_wait().expect("a child") {
                 panic!("the agent ended with {status}:\n{}", self.log());
             }
             std::net::TcpStream::connect(("127.0.0.1", port)).ok()
@@ -58,15 +59,19 @@ impl Agent {
     /// Stops the agent with a signal and returns its exit code.
     #[track_caller]
     pub fn terminate(&mut self) -> Option<i32> {
-        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).expect("a process id");
-        kill_process(pid, Signal::TERM).expect("it runs");
+        self.signal(Signal::TERM);
         self.wait_for_exit()
+    }
+
+    #[track_caller]
+    pub fn signal(&self, signal: Signal) {
+        self.process.signal(signal);
     }
 
     /// Waits until the agent ends by itself and returns its exit code.
     #[track_caller]
     pub fn wait_for_exit(&mut self) -> Option<i32> {
-        poll_until("the agent ends", 40, || self.child.try_wait().expect("a child")).code()
+        self.process.wait_for_exit()
     }
 
     /// Returns the output of all agents in this folder.
@@ -77,8 +82,6 @@ impl Agent {
 
 impl Drop for Agent {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
         if std::thread::panicking() {
             let log = self.log();
             let lines: Vec<&str> = log.lines().collect();

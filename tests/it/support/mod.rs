@@ -14,6 +14,7 @@ pub mod clock;
 pub mod cloud;
 pub mod cluster;
 pub mod discovery;
+pub mod events;
 pub mod http;
 pub mod iam;
 pub mod kubernetes;
@@ -22,6 +23,7 @@ pub mod local;
 pub mod mock_server;
 pub mod node;
 pub mod ports;
+pub mod process;
 pub mod relay;
 pub mod tls;
 

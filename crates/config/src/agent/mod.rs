@@ -21,9 +21,17 @@ use crate::section::{ConfigWarnings, Environment, Section, Source};
 use holdfast_base::runtime::Disk;
 use holdfast_base::runtime::net::Interface;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    Agent,
+    /// Another command uses only `vault` and the method of `auto_auth`.
+    Login,
+}
+
 /// The agent's checked configuration.
 #[derive(Clone, Debug)]
 pub struct AgentConfig {
+    pub purpose: Purpose,
     pub vault: VaultStanza,
     /// The login for the agent's own token, and the files that receive the token.
     pub auto_auth: Option<AutoAuth>,
@@ -152,6 +160,7 @@ pub async fn load(
     paths: &[PathBuf],
     env: &BTreeMap<String, String>,
     interfaces: &[Interface],
+    purpose: Purpose,
 ) -> Result<AgentConfig, ConfigError> {
     // The variable that contains a configuration is only for servers.
     let mut sources = crate::load_sources(disk, paths, &BTreeMap::new()).await?;
@@ -164,10 +173,10 @@ pub async fn load(
     for source in &mut sources {
         crate::expand_address_templates(&source.file, &mut source.body, interfaces)?;
     }
-    read(&sources, &Environment(env))
+    read(&sources, &Environment(env), purpose)
 }
 
-fn read(sources: &[Source], env: &Environment<'_>) -> Result<AgentConfig, ConfigError> {
+fn read(sources: &[Source], env: &Environment<'_>, purpose: Purpose) -> Result<AgentConfig, ConfigError> {
     let top = Section::top_level(sources);
     let mut notes = ConfigWarnings::default();
     let vault = read_vault_stanza(&top, &mut notes)?;
@@ -179,6 +188,7 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<AgentConfig, Config
         listeners.push(read_listener(&label, section, &mut notes)?);
     }
     let config = AgentConfig {
+        purpose,
         vault,
         auto_auth,
         api_proxy,
@@ -190,7 +200,7 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<AgentConfig, Config
         env_templates: template::read_env_templates(&top, &mut notes)?,
         exec: template::read_exec(&top, &mut notes)?,
         pid_file: top.path("pid_file")?,
-        exit_after_auth: top.flag("exit_after_auth")?.unwrap_or(false),
+        exit_after_auth: top.flag("exit_after_auth")?.unwrap_or(false) && purpose == Purpose::Agent,
         log: logging::read(&top, env)?,
         later: Vec::new(),
         warnings: Vec::new(),
@@ -343,7 +353,10 @@ fn read_listener(label: &str, section: Section<'_>, notes: &mut ConfigWarnings) 
 
 /// Checks rules between several stanzas.
 fn check(top: &Section<'_>, config: &AgentConfig, notes: &mut ConfigWarnings) -> Result<(), ConfigError> {
-    let uses_token = config.api_proxy.use_auto_auth_token != UseToken::Never;
+    if config.purpose == Purpose::Login && config.auto_auth.is_none() {
+        return Err(top.key_error("auto_auth", "is missing"));
+    }
+    let uses_token = config.api_proxy.use_auto_auth_token != UseToken::Never || config.purpose == Purpose::Login;
     let renders = !config.templates.is_empty() || !config.env_templates.is_empty();
     let Some(auto_auth) = &config.auto_auth else {
         if uses_token {

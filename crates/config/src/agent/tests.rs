@@ -4,7 +4,7 @@ use std::time::Duration;
 use super::*;
 
 fn parse(text: &str) -> Result<AgentConfig, ConfigError> {
-    read(&[crate::parse_source("agent.hcl".to_string(), text)?], &Environment(&BTreeMap::new()))
+    read(&[crate::parse_source("agent.hcl".to_string(), text)?], &Environment(&BTreeMap::new()), Purpose::Agent)
 }
 
 fn error(text: &str) -> String {

@@ -179,8 +179,7 @@ pub(super) async fn trim(mut call: Call<'_>, name: &str) -> Result<Response> {
     Ok(Response::data(key.to_json(name, None)?))
 }
 
-/// Rotates a key that is due. Each call checks one page of keys and rotates at most one. The position is kept in
-/// memory, so a new active node starts from the first key.
+/// Rotates the most overdue key. Returns whether there was one.
 pub(super) async fn rotate_if_due(mut call: Call<'_>) -> Result<bool> {
     let now = call.now;
     let due_time = |[key]: &[Option<Bytes>; 1]| {

@@ -174,7 +174,8 @@ fn foreign_changes(before: &Records, after: &Records) -> Vec<String> {
 /// Returns whether a key lies in a range that has records of all namespaces.
 fn is_shared_with_children(key: &[u8]) -> bool {
     use Kind::*;
-    let kinds = [Token, Accessor, TokenChild, TokenExpiry, PolicyExpiry, Intent, LeaseDue, LeaseRetry, LeaseOfToken];
+    let kinds =
+        [Token, Accessor, TokenChild, TokenExpiry, TokenPath, PolicyExpiry, Intent, LeaseDue, LeaseRetry, LeaseOfToken];
     let is_cubbyhole = key[0] == Data as u8 && key.get(21..85).is_some_and(|hash| hex::decode(hash).is_ok());
     kinds.iter().any(|kind| *kind as u8 == key[0])
         || is_cubbyhole

@@ -73,7 +73,11 @@ fn a_tidy_goes_on_at_once_after_its_first_page() {
 }
 
 async fn store_records(server: &Server, size: usize) {
-    let places = list_mounted_endpoints();
+    let mut places = list_mounted_endpoints();
+    // These objects are at another service.
+    places.retain(|place| {
+        !["aws/creds/", "aws/sts/", "aws/static-roles/"].iter().any(|row| place.pattern().starts_with(row))
+    });
     let objects = server.create_objects(&places, NAME).await;
     for (place, number) in objects.iter().flat_map(|place| (0..size).map(move |number| (place, number))) {
         let _ = server.write(&server.path(place, &format!("other-{number}")), server.body(place)).await;
@@ -107,7 +111,8 @@ async fn measure_all(server: &Server) -> Costs {
     let mut costs = Costs::from([(JOBS.to_string(), (counts().allocated - before, 0))]);
     let mut places = list_mounted_endpoints();
     places.retain(|place| !lists(&server.samples["not_called"], &place.pattern()));
-    places.retain(|place| fixture("row-costs.toml")["skipped"].get(place.pattern()).is_none());
+    let exceptions = fixture("row-costs.toml");
+    places.retain(|place| exceptions["skipped"].get(place.pattern()).is_none());
     let mut calls: Vec<_> =
         places.iter().flat_map(|place| place.row.verbs.iter().map(move |verb| (place, verb.operation))).collect();
     let stage =
