@@ -10,7 +10,7 @@ const STORED_TOKEN = "holdfast-token";
 // Whether the token may read its own record. Without this, the page cannot find out whether the token has ended.
 let readsItself = false;
 
-// The namespace, the entity, the name and the policies of the token, as one text. It is empty if they are unknown.
+// The namespace and the entity of the token, or else its name and its policies, as one text. It is empty if they are unknown.
 let owner = "";
 
 // Has the event `ended` when the token has expired or was revoked, and `renewed` when the user has signed in again.
@@ -60,6 +60,7 @@ export interface Answer<T = Data | null | undefined> {
 // Signs in with a token, and returns whether it has the owner of the last one. A token that the user has entered must be
 // able to read its own record, as a check for typing errors. `namespace` is that of the login.
 export async function signIn(given: string, isTyped: boolean, isKept: boolean, namespace: string): Promise<boolean> {
+  if (/[^ -~]/.test(given.trim())) throw new Error("This is no token: it has a character that tokens never have.");
   const last = owner;
   signOut();
   token = given.trim();
@@ -68,7 +69,7 @@ export async function signIn(given: string, isTyped: boolean, isKept: boolean, n
   try {
     const own = await read<Data & { namespace_path?: string }>("auth/token/lookup-self");
     namespaces.token = namespacePath(own.namespace_path);
-    owner = JSON.stringify([namespaces.token, own.entity_id, own.display_name, own.policies, own.identity_policies]);
+    owner = JSON.stringify([namespaces.token, own.entity_id || [own.display_name, own.policies]]);
     readsItself = true;
   } catch (error) {
     if (isTyped || !isDenied(error)) {

@@ -1,7 +1,7 @@
 // The state of a page: loaded data, inputs, and actions of the user.
 
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
-import { session } from "./api";
+import { isDenied, session } from "./api";
 
 function toError(thrown: unknown): Error {
   return thrown instanceof Error ? thrown : new Error(String(thrown));
@@ -10,16 +10,21 @@ function toError(thrown: unknown): Error {
 export interface Loaded<T> {
   value?: T;
   error?: Error;
+  // When the value was loaded. After an error, it is old.
+  time?: string;
   // Returns the new value, or undefined after an error.
   reload: () => Promise<T | undefined>;
 }
 
+// Milliseconds after which a repeated load counts as failed. A node that hangs sends no error.
+const PATIENCE = 10_000;
+
 // Returns the result of `load`, which is repeated when `key` changes and every `every` milliseconds. A load of many
 // requests stops when `isWanted` returns false.
 export function useLoaded<T>(key: string, load: (isWanted: () => boolean) => Promise<T>, every?: number): Loaded<T> {
-  const [state, setState] = useState<{ key: string; value?: T; error?: Error }>({ key });
+  const [state, setState] = useState<{ key: string } & Omit<Loaded<T>, "reload">>({ key });
   const newest = useRef(0);
-  const isWaiting = useRef(false);
+  const waitsSince = useRef<number | undefined>(undefined);
   const hasFailed = useRef(false);
   const loader = useRef(load);
   loader.current = load;
@@ -27,23 +32,29 @@ export function useLoaded<T>(key: string, load: (isWanted: () => boolean) => Pro
     newest.current += 1;
     const own = newest.current;
     const isWanted = () => own === newest.current;
-    isWaiting.current = true;
-    const done = (next: { value?: T; error?: Error }) => {
+    waitsSince.current = performance.now();
+    const done = (next: Omit<Loaded<T>, "reload">) => {
       if (!isWanted()) return next.value;
-      isWaiting.current = false;
+      waitsSince.current = undefined;
       hasFailed.current = next.error !== undefined;
-      setState((last) => ({ key, value: last.key === key ? last.value : undefined, ...next }));
+      setState((last) => ({ ...(last.key === key && last), key, ...next }));
       return next.value;
     };
     return loader.current(isWanted).then(
-      (value) => done({ value, error: undefined }),
+      (value) => done({ value, error: undefined, time: new Date().toISOString() }),
       (error) => done({ error: toError(error) }),
     );
   }, [key]);
   useEffect(() => {
     reload();
     // A slow answer is not given up for the next request.
-    const timer = every ? setInterval(() => isWaiting.current || reload(), every) : undefined;
+    const repeat = () => {
+      if (waitsSince.current === undefined) return reload();
+      const error = new Error("The server does not answer.");
+      const isLate = performance.now() - waitsSince.current > PATIENCE;
+      return isLate && setState((last) => ({ ...(last.key === key && last), key, error }));
+    };
+    const timer = every ? setInterval(repeat, every) : undefined;
     const retry = () => hasFailed.current && reload();
     session.addEventListener("renewed", retry);
     return () => {
@@ -91,6 +102,12 @@ export const runningTasks = new Set<Promise<unknown>>();
 export function useAction(): Action {
   const [state, setState] = useState<Omit<Action, "run">>({});
   const isRunning = useRef(false);
+  // A refusal of the former token says nothing about the new one.
+  useEffect(() => {
+    const forget = () => setState((last) => (isDenied(last.error) ? {} : last));
+    session.addEventListener("renewed", forget);
+    return () => session.removeEventListener("renewed", forget);
+  }, []);
   const run = async (task: () => unknown) => {
     if (isRunning.current) return;
     isRunning.current = true;

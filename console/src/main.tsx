@@ -5,6 +5,7 @@ import { useEffect, useState } from "preact/hooks";
 import { bare, isSignedIn, restoreSession, session, signOut } from "./api";
 import { Card, PageHead } from "./components/layout";
 import { Messages } from "./components/messages";
+import { time } from "./format";
 import { useLoaded } from "./hooks";
 import { currentLocation, go } from "./location";
 import { namespaces } from "./namespace";
@@ -39,8 +40,8 @@ function App() {
     go("", { namespace: namespaces.token });
   };
   const enter = (isSameOwner: boolean) => {
-    // Another user must not see the secrets that the pages have loaded.
-    if (ended && !isSameOwner) {
+    // Another user must not see the secrets that the pages have loaded. Each token has a cubbyhole of its own.
+    if (ended && (!isSameOwner || currentLocation().path.startsWith("cubbyhole/"))) {
       setVisit(visit + 1);
       go("", { namespace: namespaces.token });
     }
@@ -65,8 +66,11 @@ function App() {
     return undefined;
   };
   const first = firstPage();
+  const age = status.time ? `What you see is not current: its last answer was at ${time(status.time)}. ` : "";
   const notice = (
-    <Messages error={status.error && new Error(`${status.error.message} This page tries again every few seconds.`)} />
+    <Messages
+      error={status.error && new Error(`${status.error.message} ${age}This page tries again every few seconds.`)}
+    />
   );
   return (
     <>

@@ -3,9 +3,10 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { readOwnRules } from "./access";
-import { capabilities, session } from "./api";
+import { ApiError, capabilities, session } from "./api";
 import { Button } from "./components/controls";
 import { Icon, type IconName } from "./components/icon";
+import { PageHead } from "./components/layout";
 import { Loading } from "./components/messages";
 import { KeptWarnings } from "./components/warnings";
 import { timeLeft } from "./format";
@@ -89,8 +90,9 @@ function Frame({ at, ...props }: Props & { at: Location }) {
   const permissions = useMemo(() => new Permissions(known, policyPrefix()), [known]);
   // Policies change during a session. A token with limited uses must not spend them on this.
   useEffect(() => {
-    if (rules.value && !account.value?.num_uses) rules.reload();
+    if (rules.value && !account.value?.num_uses) Promise.all([rules.reload(), pages.reload()]);
   }, [at.page, at.path]);
+  const isAbsent = at.namespace && pages.error instanceof ApiError && pages.error.status === 404;
   const signOut = async () => (!wouldDiscard() || (await confirmDiscard())) && props.onSignOut();
   const [isMenuOpen, setMenuOpen] = useState(false);
   const main = useRef<HTMLElement>(null);
@@ -146,7 +148,13 @@ function Frame({ at, ...props }: Props & { at: Location }) {
         {props.notice}
         <KeptWarnings />
         <PermissionsContext.Provider value={permissions}>
-          {rules.value || rules.error ? <Page {...props} at={at} account={account} /> : <Loading of={rules} />}
+          {isAbsent ? (
+            <PageHead title={at.namespace} about="This namespace does not exist." />
+          ) : rules.value || rules.error ? (
+            <Page {...props} at={at} account={account} />
+          ) : (
+            <Loading of={rules} />
+          )}
         </PermissionsContext.Provider>
       </main>
     </div>
@@ -184,7 +192,7 @@ function Page({ at, account, ...props }: Props & { at: Location; account: Loaded
     case "explain":
       return <Explain at={at} />;
     case "tokens":
-      return <Tokens at={at} />;
+      return <Tokens at={at} own={account.value?.accessor} />;
     case "leases":
       return <Leases at={at} />;
     case "namespaces":

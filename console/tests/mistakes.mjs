@@ -203,7 +203,7 @@ await runCases({
     await page.getByLabel("Value of text").fill("second");
     await api("POST", "auth/token/revoke", { token });
     await save(page);
-    await page.getByRole("heading", { name: "Your token has expired or was revoked" }).waitFor();
+    await page.getByRole("heading", { name: "Your token no longer works" }).waitFor();
     await signIn(page, await tokenFor("long", rules));
     await save(page);
     await page.getByText("Saved as a new version.").waitFor();
@@ -217,7 +217,7 @@ await runCases({
     await click(page, "Show text");
     await api("POST", "auth/token/revoke", { token });
     await page.goto(`${CONSOLE}#/secrets/secret/payroll?tab=metadata`);
-    await heading(page, "Your token has expired or was revoked");
+    await heading(page, "Your token no longer works");
     await signIn(page, await tokenFor("other", 'path "secret/data/other" { capabilities = ["read"] }'));
     await heading(page, "Secrets");
     same(await page.getByText("first").count(), 0);

@@ -22,6 +22,28 @@ fn mistakes_lose_nothing() {
 }
 
 #[test]
+fn no_save_overwrites_an_unseen_change() {
+    run("tests/colleagues.mjs", "-dev", &[]);
+}
+
+/// `HOLDFAST_CONSOLE_SAMPLE=0/1` takes all pages.
+#[test]
+fn each_button_works_and_each_form_notices_a_second_editor() {
+    let sample = std::env::var("HOLDFAST_CONSOLE_SAMPLE").unwrap_or("0/5".into());
+    run("tests/buttons.mjs", "-dev", &[("SAMPLE", sample)]);
+}
+
+#[test]
+fn no_page_hides_an_outage() {
+    let Some(mut person) = browser("tests/outage.mjs") else { return };
+    let cluster = Cluster::start_ready_with(3, &ExtraConfig { top: "ui = true".into(), ..ExtraConfig::default() });
+    let order = [0, 1, 2].map(|offset| &cluster.nodes[(cluster.active_index() + offset) % 3]);
+    person.env("NODES", order.map(|node| node.pid().to_string()).join(" ")).env("VAULT_TOKEN", &cluster.root);
+    let output = person.env("VAULT_ADDR", order[2].address()).output().expect("node");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
 fn input_is_never_lost_silently() {
     run("tests/input.mjs", "-dev", &[]);
 }

@@ -2,6 +2,7 @@
 
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { isDenied, isSignedIn } from "../api";
+import { time } from "../format";
 import type { Action, Loaded } from "../hooks";
 import { Button } from "./controls";
 import { Denial } from "./denial";
@@ -31,7 +32,13 @@ export function Messages({ done, error, run }: Partial<Action>) {
 
 // Shows that something is still loading, or why it cannot be loaded.
 export function Loading({ of }: { of: Loaded<unknown> }) {
-  if (of.error) return <Messages error={of.error} />;
+  if (of.error)
+    return (
+      <>
+        <Messages error={of.error} />
+        {of.time && <p class="message warning">What you see is not current. It is from {time(of.time)}.</p>}
+      </>
+    );
   return of.value === undefined ? (
     <p class="quiet" role="status">
       Loading…

@@ -32,7 +32,7 @@ async function copy(text: string): Promise<void> {
   if (!isCopied) throw new Error("The browser refused to copy.");
 }
 
-export function CopyButton({ text, name }: { text: string; name: string }) {
+export function CopyButton({ text, name, onCopied }: { text: string; name: string; onCopied?: () => void }) {
   const [result, setResult] = useState("");
   useEffect(() => {
     const timer = result ? setTimeout(() => setResult(""), 3000) : undefined;
@@ -40,7 +40,10 @@ export function CopyButton({ text, name }: { text: string; name: string }) {
   }, [result]);
   const run = () =>
     copy(text).then(
-      () => setResult("Copied"),
+      () => {
+        setResult("Copied");
+        onCopied?.();
+      },
       () => setResult("Not copied"),
     );
   return <Button label={result || "Copy"} of={name} kind="small" aria-live="polite" onClick={run} />;
@@ -52,6 +55,7 @@ export function Value(props: {
   text: string;
   isShown?: boolean;
   onToggle?: () => void;
+  onCopied?: () => void;
   // Appears in place of the text.
   picture?: ComponentChildren;
   children?: ComponentChildren;
@@ -66,11 +70,16 @@ export function Value(props: {
           ••••••••••••
         </span>
       ) : (
-        (props.picture ?? <pre tabIndex={tabIndex}>{props.text}</pre>)
+        (props.picture ?? (
+          <pre tabIndex={tabIndex} onCopy={props.onCopied}>
+            {props.text}
+          </pre>
+        ))
       )}
       <div class="row">
+        {props.isShown && /^[^\S\n]|[^\S\n]$/.test(props.text) && <small>Begins or ends with a space.</small>}
         {props.onToggle && <Button label={verb} of={props.name} kind="small" onClick={props.onToggle} />}
-        <CopyButton text={props.text} name={props.name} />
+        <CopyButton text={props.text} name={props.name} onCopied={props.onCopied} />
         {props.children}
       </div>
     </div>
@@ -84,10 +93,10 @@ export function useOneShown(): (name: string) => { isShown: boolean; onToggle: (
 }
 
 // Named secrets, of which one is visible at a time.
-export function Secrets({ secrets }: { secrets: [string, string][] }) {
+export function Secrets({ secrets, onCopied }: { secrets: [string, string][]; onCopied?: () => void }) {
   const toggle = useOneShown();
   const facts = secrets.map(
-    ([name, text]): Fact => [name, <Value key={name} name={name} text={text} {...toggle(name)} />],
+    ([name, text]): Fact => [name, <Value key={name} name={name} text={text} onCopied={onCopied} {...toggle(name)} />],
   );
   return <Facts facts={facts} />;
 }

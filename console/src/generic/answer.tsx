@@ -9,6 +9,8 @@ import { Warnings } from "../components/warnings";
 import { download } from "../download";
 import { duration, isObject, label, time, toText } from "../format";
 import { link } from "../location";
+import { useShownOnce } from "../unsaved";
+import { parseCertificate } from "../x509";
 import { base64Bytes, fromBase64 } from "./conversion";
 import type { FieldSpec } from "./description";
 import { useNames } from "./names";
@@ -23,9 +25,15 @@ const MAIN_NAME = /^(username|access_key|certificate|signed_key|serial_number|ci
 const PNG = "iVBORw0KGgo";
 const PICTURE_SIZE = 200;
 
+// Returns whether an answer has a secret that no read returns again.
+export function isShownOnce({ data, auth, wrap_info, lease_id }: Answer): boolean {
+  return Boolean(auth || wrap_info || lease_id || data?.private_key || data?.secret_id || data?.barcode);
+}
+
 export function AnswerView({ answer, fields, isSecret }: { answer: Answer; fields: FieldSpec[]; isSecret?: boolean }) {
   const data: Data = { ...answer.wrap_info, ...answer.auth, ...answer.data };
   const hasData = Object.keys(data).length > 0;
+  const onCopied = useShownOnce(hasData && (isSecret || isShownOnce(answer)) && answer);
   const section = useRef<HTMLElement>(null);
   // The result may be below a long form.
   useEffect(() => section.current?.focus(), [answer]);
@@ -35,7 +43,7 @@ export function AnswerView({ answer, fields, isSecret }: { answer: Answer; field
       {hasData && (
         <section aria-label="Result" class="result" ref={section} tabIndex={-1}>
           <h2>Result</h2>
-          <DataFacts data={data} fields={fields} isSecret={isSecret} />
+          <DataFacts data={data} fields={fields} isSecret={isSecret} onCopied={onCopied} />
           {answer.lease_id && (
             <p>
               <a href={link(`leases/${answer.lease_id}`)}>The lease</a> expires in{" "}
@@ -55,8 +63,12 @@ function isEmpty(value: unknown): boolean {
 }
 
 // Shows the main fields first. If there are many fields, the others are folded. `isSecret` hides all texts.
-export function DataFacts({ data, fields, isSecret }: { data: Data; fields: FieldSpec[]; isSecret?: boolean }) {
+// `onCopied` reports that the user has taken a secret.
+export function DataFacts(props: { data: Data; fields: FieldSpec[]; isSecret?: boolean; onCopied?: () => void }) {
+  const { data, fields, isSecret } = props;
   const toggle = useOneShown();
+  const subject = parseCertificate(data.certificate)?.subject;
+  const owner = subject ? `${subject.replace(/[^\w.-]+/g, "_")}-` : "";
   const specs = new Map(fields.map((field) => [field.name, field]));
   const fact = (name: string): Fact => {
     const [value, field] = [data[name], specs.get(name)];
@@ -72,10 +84,21 @@ export function DataFacts({ data, fields, isSecret }: { data: Data; fields: Fiel
     const text = decoded ?? (isPemList ? value.join("\n") : toText(value));
     const title = field?.isBase64 && decoded === undefined ? `${heading} (base64)` : heading;
     const picture = text.startsWith(PNG) ? <Picture name={title} base64={text} /> : undefined;
-    const save = () => download(`${name}.pem`, `${text.trimEnd()}\n`);
+    const onCopied = isHidden ? props.onCopied : undefined;
+    const save = () => {
+      download(`${owner}${name}.pem`, `${text.trimEnd()}\n`);
+      onCopied?.();
+    };
     return [
       isSecret ? name : title,
-      <Value key={name} name={title} text={text} picture={picture} {...(isHidden ? toggle(name) : {})}>
+      <Value
+        key={name}
+        name={title}
+        text={text}
+        picture={picture}
+        onCopied={onCopied}
+        {...(isHidden ? toggle(name) : {})}
+      >
         {text.startsWith("-----BEGIN") && <Button label="Download" of={title} kind="small" onClick={save} />}
       </Value>,
     ];

@@ -1,7 +1,7 @@
 // A list of a mount, such as its roles, and the page of one item.
 
 import { useState } from "preact/hooks";
-import { type Answer, call, type Data } from "../api";
+import { type Answer, ApiError, call, type Data } from "../api";
 import { ActionButton } from "../components/actions";
 import { certificateStatus, isRevoked } from "../components/certificate";
 import { LinkButton, SearchField } from "../components/controls";
@@ -140,6 +140,8 @@ function Item({ description, listing, page, query, name }: Props & { name: strin
   const here = (action?: string) => link(page, { tab: query.tab, item: name, action });
   // A write with a title only creates, such as "Create a key".
   const edit = write?.title ? undefined : write;
+  const isAbsent = item.error instanceof ApiError && item.error.status === 404;
+  if (isAbsent && !query.action) return <Empty title={`${name} does not exist.`} />;
   if (edit && query.action === "edit") {
     return (
       <Card title={`Edit ${title}`} about={edit.about}>
@@ -158,7 +160,9 @@ function Item({ description, listing, page, query, name }: Props & { name: strin
   const offered = actions.filter(
     (it) =>
       isPermitted(permissions, it, { [namingField(it) ?? ""]: name }) &&
-      !(it.id === "POST revoke" && isRevoked(item.value)),
+      !(it.id === "POST revoke" && isRevoked(item.value)) &&
+      !(/^POST sign\//.test(it.id) && item.value?.supports_signing === false) &&
+      !(/^POST (encrypt|decrypt|rewrap|datakey)\//.test(it.id) && item.value?.supports_encryption === false),
   );
   const deleteItem = async () => {
     await call("DELETE", path);

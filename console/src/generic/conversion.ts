@@ -57,7 +57,7 @@ export function fromInput(field: FieldSpec, text: string): unknown {
     case "json":
       return /^[[{]/.test(trimmed) ? json() : text;
     default:
-      return text || (field.default ?? "");
+      return (/^(ciphertext|signature|hmac)$/.test(field.name) ? trimmed : text) || (field.default ?? "");
   }
 }
 

@@ -12,7 +12,9 @@ import { keepWarnings } from "../components/warnings";
 import { isObject, label } from "../format";
 import { useInputs, useLoaded } from "../hooks";
 import { usePermissions } from "../permissions";
-import { AnswerView, DataFacts } from "./answer";
+import { confirmNewResult } from "../unsaved";
+import { AnswerView, DataFacts, isShownOnce } from "./answer";
+import { conditions, findConflict, isCondition } from "./conflict";
 import { fromInput, toBase64, toInput } from "./conversion";
 import { type Description, type FieldSpec, fillPath, findOperation, type Operation } from "./description";
 import { FieldInput } from "./input";
@@ -22,6 +24,8 @@ import { isPermitted } from "./permitted";
 type Texts = Record<string, string>;
 
 const MASKED_PASSWORD = /[:=]xxxxx\b/;
+
+const LATE = "Not saved: somebody else has changed this meanwhile. Check the form, and save again.";
 
 interface Props {
   operation: Operation;
@@ -37,7 +41,7 @@ interface Props {
   back?: string;
 }
 
-// `stored` is the object that the form changes, and `reread` returns it after the change.
+// `stored` is the object that the form changes, and `reread` replaces it by the present one.
 export function OperationForm(
   props: Props & { submit: string; stored?: Data; reread?: () => Promise<Data | undefined> },
 ) {
@@ -53,11 +57,13 @@ export function OperationForm(
   const text = (field: FieldSpec) => fixed[field.name] ?? edits[field.name] ?? storedText(field);
 
   // A stored empty value is not the default, and neither is a list that the user has emptied.
-  const fields = operation.fields.map((field) =>
-    stored && field.name in stored && (field.type === "list" || stored[field.name] === "")
-      ? { ...field, default: undefined }
-      : field,
-  );
+  const fields = operation.fields
+    .filter((field) => !isCondition(field))
+    .map((field) =>
+      stored && field.name in stored && (field.type === "list" || stored[field.name] === "")
+        ? { ...field, default: undefined }
+        : field,
+    );
 
   const changed = fields.filter((it) => it.name in edits && text(it) !== (sent[it.name] ?? storedText(it)));
 
@@ -73,25 +79,58 @@ export function OperationForm(
     }
     return body;
   };
+  // Returns the present object. Fails if somebody else has deleted it, or has changed a field that the user has changed too.
+  const readUnchanged = async (seen: Data) => {
+    const newest = await props.reread?.();
+    if (!newest) throw new Error("Not saved: the present values cannot be read.");
+    if (Object.keys(newest).length === 0 && Object.keys(seen).length > 0) {
+      setEdits(Object.fromEntries(fields.map((field) => [field.name, text(field)])));
+      throw new Error("Not saved: somebody else has deleted this meanwhile. Saving again creates it anew.");
+    }
+    const edited = fields.filter((field) => text(field) !== storedText(field));
+    const present = flatten(newest, fields);
+    const conflict = findConflict(
+      edited.map((field) => [field, text(field)]),
+      seen,
+      present,
+    );
+    setEdits({ ...Object.fromEntries(edited.map((field) => [field.name, text(field)])), ...conflict?.merged });
+    if (conflict) throw new Error(conflict.message);
+    return present;
+  };
   const submit = async () => {
+    if (!(await confirmNewResult())) return undefined;
     setAnswer(undefined);
-    const values = Object.fromEntries(fields.map((field) => [field.name, text(field)]));
+    const entered = (field: FieldSpec) =>
+      field.isInPath && !(field.name in fixed) ? text(field).replace(/^[\s/]+|\s+$/g, "") : text(field);
+    const values = Object.fromEntries(fields.map((field) => [field.name, entered(field)]));
     const path = fillPath(operation.path, values);
     const unknown = props.isNew ? await refuseExisting(path) : undefined;
-    // Somebody else may have changed the other fields since the form was opened.
-    const newest = stored && operation.replaces && (await orNone(read(path)));
-    const present = newest ? flatten(newest, fields) : stored;
-    const body = requestFields(present);
+    let present = stored && (await readUnchanged(stored));
+    let body = requestFields(present);
     const missing = await findMissingPolicies(fields, body);
     const risks = [unknown, missing, ...findRisks(operation, body, present)].filter(Boolean).join(" ");
     const name = operation.isDestructive ? path : undefined;
     if (risks && !(await confirm(props.submit, `${path}: ${risks}`, { name }))) return undefined;
-    const result = await sendOperation(operation, path, body, wrapTtl);
+    // The question may have been open for long.
+    if (risks && present) {
+      present = await readUnchanged(present);
+      body = requestFields(present);
+    }
+    const condition = present ? conditions(operation.fields, present) : {};
+    const result = await sendOperation(operation, path, { ...body, ...condition }, wrapTtl).catch((error) => {
+      if (Object.keys(condition).length === 0) throw error;
+      // A policy may allow only some parameters.
+      if (isDenied(error)) return sendOperation(operation, path, body, wrapTtl);
+      throw /not match the current/.test(error.message) ? new Error(LATE) : error;
+    });
     // Many writes only repeat the object.
     const isEcho = stored && Object.keys(result.data ?? {}).every((name) => name in stored);
-    setAnswer(isEcho ? { data: null, warnings: result.warnings } : result);
-    setSent(edits);
+    setSent(stored ? { ...edits, ...values } : edits);
+    const page = location.hash;
     const [saved] = await Promise.all([props.reread?.(), keepWarnings(result, () => props.onDone?.(result, values))]);
+    // The next page shows the result itself.
+    if (location.hash === page) setAnswer(isEcho ? { data: null, warnings: result.warnings } : result);
     if (!stored) return result.data || result.auth || result.wrap_info ? undefined : "Done.";
     // The next save must not send these changes again.
     setEdits({});
@@ -110,7 +149,11 @@ export function OperationForm(
       field={field}
       value={text(field)}
       note={stored && field.isSecret && !storedText(field) ? secretNote(operation, stored, field) : undefined}
-      onChange={(value) => setEdits((all) => ({ ...all, [field.name]: value }))}
+      onChange={(value) => {
+        setEdits((all) => ({ ...all, [field.name]: value }));
+        // A result such as "Valid: yes" is not about the new input.
+        setAnswer((last) => (last && isShownOnce(last) ? last : undefined));
+      }}
     />
   );
   const shown = fields.filter(({ name }) => fixed[name] === undefined);

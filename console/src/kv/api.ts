@@ -35,13 +35,16 @@ export interface Version {
   version: number;
   data?: Data;
   isDestroyed?: boolean;
+  // A secret that was destroyed and written again has the same numbers.
+  created?: string;
 }
 
 // Reads the newest version if `version` is missing.
 export async function readVersion(at: KvPath, version?: string, snapshotId?: string): Promise<Version> {
   const query: Record<string, string> = snapshotId ? { read_snapshot_id: snapshotId } : {};
   if (!at.isVersioned) return { version: 0, data: await orNone(read(apiPath(at, "data"), query)) };
-  type Answer = { data: Data | null; metadata: { version: number; destroyed: boolean } } | null | undefined;
+  type Answer =
+    { data: Data | null; metadata: { version: number; destroyed: boolean; created_time: string } } | null | undefined;
   let answer: Answer;
   try {
     answer = await read<Answer>(apiPath(at, "data"), version ? { ...query, version } : query);
@@ -53,7 +56,13 @@ export async function readVersion(at: KvPath, version?: string, snapshotId?: str
     version: answer?.metadata.version ?? 0,
     data: answer?.data ?? undefined,
     isDestroyed: answer?.metadata.destroyed,
+    created: answer?.metadata.created_time,
   };
+}
+
+// Returns whether check-and-set has refused a write.
+export function isLateWrite(error: unknown): boolean {
+  return error instanceof ApiError && error.message.includes("did not match the current version");
 }
 
 // Returns whether the source allows a copy and a move. The server checks the destination.

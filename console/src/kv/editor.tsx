@@ -88,6 +88,9 @@ export function Editor(props: {
   const save = (store?: Save) => () => {
     const data = entered();
     if (Object.keys(data).length === 0) throw new Error("Not saved: enter the name and the value of a field first.");
+    const padded = Object.keys(data).find((key) => key !== key.trim() && !(key in props.data));
+    if (padded && json === undefined)
+      throw new Error(`Not saved: the name "${padded}" begins or ends with a space. To keep that, edit as JSON.`);
     return store?.(data);
   };
   const pair = (row: Row, at: number) => {
@@ -137,11 +140,11 @@ export function Editor(props: {
   const cancel = async () => (!isUnsaved() || (await confirmDiscard())) && props.onCancel?.();
   const buttons = (
     <>
+      <ActionButton label={json === undefined ? "Edit as JSON" : "Edit as fields"} action={action} task={switchForm} />
+      {props.onCancel && <Button label="Cancel" onClick={cancel} />}
       {props.onOverwrite && (
         <ActionButton label="Overwrite their change" action={action} task={save(props.onOverwrite)} />
       )}
-      <ActionButton label={json === undefined ? "Edit as JSON" : "Edit as fields"} action={action} task={switchForm} />
-      {props.onCancel && <Button label="Cancel" onClick={cancel} />}
     </>
   );
   return (

@@ -57,13 +57,18 @@ function searchedFolders(permissions: Permissions, at: KvPath): string[] {
   return folders.filter((name) => !folders.some((other) => other !== name && name.startsWith(other)));
 }
 
+// A full path finds its secret too.
+function withoutPrefix(text: string, prefix: string): string {
+  return (text.startsWith(prefix) && text.slice(prefix.length)) || text;
+}
+
 function Browser({ at }: { at: KvPath }) {
   const [text, search] = useSearch();
   const folders = searchedFolders(usePermissions(), at);
   return (
     <Card>
       {!at.isCubbyhole && folders.length > 0 && <SearchField label="Search names and metadata" {...search} />}
-      {text ? <Matches at={at} folders={folders} text={text} /> : <Tree at={at} />}
+      {text ? <Matches at={at} folders={folders} text={withoutPrefix(text, at.mount + at.name)} /> : <Tree at={at} />}
     </Card>
   );
 }
@@ -143,13 +148,20 @@ function Matches({ at, folders, text }: { at: KvPath; folders: string[]; text: s
   const matches = usePages(text, async (position) => {
     const [index, after]: [number, string] = position ? JSON.parse(position) : [0, ""];
     const folder = folders[index] ?? "";
-    const query = { path: at.mount + at.name + folder, text, after, limit: String(PAGE_SIZE) };
+    const query = {
+      path: at.mount + at.name + folder,
+      text: withoutPrefix(text, folder),
+      after,
+      limit: String(PAGE_SIZE),
+    };
     const { keys, key_info, next } = await read<Listing & { next: string }>("sys/kv/search", query);
     const note = (name: string) =>
       Object.entries(key_info?.[name]?.custom_metadata ?? {})
         .map((pair) => pair.join(": "))
         .join(", ");
     const items = keys.map((key) => ({ key: folder + key, note: note(key) }));
+    // The server compares only the part of a name below the folder.
+    if (!after && folder.toLowerCase().includes(text.toLowerCase())) items.unshift({ key: folder, note: "" });
     if (next) return { items, next: JSON.stringify([index, next]) };
     return { items, next: index + 1 < folders.length ? JSON.stringify([index + 1, ""]) : "" };
   });

@@ -21,11 +21,12 @@ interface Transfer {
 export function Move({ at }: { at: KvPath }) {
   const source = at.mount + at.name;
   const { canMove } = transferPermissions(usePermissions(), at);
-  const [{ destination, isCopy, overwrite }, bind] = useInputs({
+  const [{ isCopy, overwrite, ...entered }, bind] = useInputs({
     destination: source,
     isCopy: !canMove,
     overwrite: false,
   });
+  const destination = entered.destination.replace(/^[\s/]+|\s+$/g, "");
   const [progress, setProgress] = useState<{ count: number; refused: Transfer[] }>();
   const verb = isCopy ? "Copy" : "Move";
   const transfer = async () => {

@@ -1,7 +1,7 @@
 // The page of a KV secret.
 
-import { useEffect, useState } from "preact/hooks";
-import { ApiError, call, type Data, isDenied, orNone, read } from "../api";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { call, type Data, isDenied, orNone, read } from "../api";
 import { ActionButton } from "../components/actions";
 import { confirm } from "../components/confirm";
 import { Button } from "../components/controls";
@@ -15,7 +15,17 @@ import { type Loaded, useAction, useLoaded } from "../hooks";
 import { mergePatch } from "../json";
 import { go, type Query } from "../location";
 import { usePermissions } from "../permissions";
-import { apiPath, type KvPath, type Metadata, readVersion, trail, transferPermissions, type Version } from "./api";
+import {
+  apiPath,
+  isLateWrite,
+  type KvPath,
+  type Metadata,
+  readVersion,
+  trail,
+  transferPermissions,
+  type Version,
+} from "./api";
+import { Compare } from "./compare";
 import { Editor } from "./editor";
 import { canSeeHistory, SecretHistory } from "./history";
 import { Move } from "./move";
@@ -43,6 +53,7 @@ export function Secret({ at, query }: { at: KvPath; query: Query }) {
       "metadata",
     ],
     history,
+    !at.isCubbyhole && Boolean(newest.value?.data) && ["Compare", "compare"],
     transferPermissions(permissions, at).canCopy && ["Move or copy", "move"],
     permissions.allows("delete", apiPath(at, "metadata")) && ["Destroy", "destroy"],
   ];
@@ -66,6 +77,7 @@ export function Secret({ at, query }: { at: KvPath; query: Query }) {
       {query.tab === "versions" && <Versions at={at} metadata={metadata} onChange={reload} />}
       {query.tab === "metadata" && <MetadataForm at={at} />}
       {query.tab === "history" && <SecretHistory at={at} onChange={reload} />}
+      {query.tab === "compare" && <Compare at={at} />}
       {query.tab === "move" && <Move at={at} />}
       {query.tab === "destroy" && <Destroy at={at} />}
     </>
@@ -94,7 +106,17 @@ function Destroy({ at }: { at: KvPath }) {
 }
 
 // A save that was refused, because somebody else has saved `theirs` since the start of the edit.
-type Conflict = { theirs: Version; mine: Data };
+type Conflict = { theirs: Version; mine: Data; what: string };
+
+function describeChange(at: KvPath, seen: Partial<Version> | undefined, present: Version): string {
+  if (!at.isVersioned) return present.data ? "changed the secret" : "deleted the secret";
+  if (present.version === 0) return "destroyed the secret";
+  if (!present.data) return `${present.isDestroyed ? "destroyed" : "deleted"} version ${present.version}`;
+  if (present.created === seen?.created) return `undeleted version ${present.version}`;
+  return present.version > (seen?.version ?? 0)
+    ? `saved version ${present.version}`
+    : "destroyed the secret and created it again";
+}
 
 function Content(props: {
   at: KvPath;
@@ -108,8 +130,8 @@ function Content(props: {
   const { at, version, newest } = props;
   const older = useLoaded(`version ${version}`, async () => (version ? readVersion(at, version) : undefined));
   const shown = version ? older : newest;
-  // The data and the newest version at the start of the edit.
-  const [edit, setEdit] = useState<Partial<Version>>();
+  // The data at the start of the edit, and the newest version at that time.
+  const [edit, setEdit] = useState<{ data?: Data; seen: Partial<Version> }>();
   const [conflict, setConflict] = useState<Conflict>();
   const [isJson, setJson] = useState(false);
   const action = useAction();
@@ -133,16 +155,21 @@ function Content(props: {
   const saveAfter = async (base: Partial<Version>, mine: Data) => {
     const question = "You may not read this secret. Save anyway, and replace what it may contain?";
     if (!newest.value && !(await confirm("Replace", question))) return undefined;
-    // Without versions the server has no check-and-set, so the page compares the data.
-    const present = !at.isVersioned && newest.value && (await readVersion(at));
-    if (present && toText(present.data) !== toText(base.data)) return setConflict({ theirs: present, mine });
+    const refuse = async (theirs: Version) => {
+      setEdit(edit ?? { data: isNew ? undefined : mine, seen: base });
+      setConflict({ theirs, mine, what: describeChange(at, base, theirs) });
+      await props.onChange();
+    };
+    // Check-and-set sees only new version numbers, and KV version 1 has none. So the page compares too.
+    const present = newest.value && (await readVersion(at));
+    if (present && toText([present.data, present.created]) !== toText([base.data, base.created]))
+      return refuse(present);
     try {
-      const data = mustPatch ? mergePatch((await readVersion(at)).data, mine) : mine;
+      const data = mustPatch ? mergePatch(present?.data, mine) : mine;
       await call(mustPatch ? "PATCH" : "POST", path, at.isVersioned ? { data, options: { cas: base.version } } : mine);
     } catch (failed) {
-      const isLate = failed instanceof ApiError && failed.message.includes("did not match the current version");
-      if (!isLate) throw failed;
-      return setConflict({ theirs: await readVersion(at), mine });
+      if (!isLateWrite(failed)) throw failed;
+      return refuse(await readVersion(at));
     }
     await close();
     return at.isVersioned ? "Saved as a new version." : "Saved.";
@@ -152,7 +179,8 @@ function Content(props: {
   const canWrite = mustPatch || permissions.allows(isMissing ? "create" : shown.value ? "update" : "write", path);
   const isNew = isMissing && !version && canWrite;
   // As an action, this also removes the report of the last save.
-  const begin = () => action.run(() => setEdit({ data, version: props.last }));
+  const seen = newest.value ?? { version: props.last };
+  const begin = () => action.run(() => setEdit({ data, seen }));
   const title = shown.value?.version
     ? `Version ${shown.value.version}${shown.value.version === props.last ? "" : ` (the newest is ${props.last})`}`
     : "Fields";
@@ -170,32 +198,30 @@ function Content(props: {
           onChange={() => Promise.all([props.onChange(), older.reload()])}
         />
       )}
+      {data && canWrite && shown.value?.version !== props.last && (
+        <ActionButton
+          label="Restore this version"
+          question={`Write version ${version} as a new version? Applications then read it.`}
+          action={action}
+          task={() => saveAfter(seen, data)}
+        />
+      )}
       {shown.value && canWrite && (
         <Button label={data ? "Edit" : "Write a new version"} kind="primary" onClick={begin} />
       )}
       {isDenied(shown.error) && canWrite && <Button label="Write without reading" onClick={begin} />}
     </>
   );
-  const conflictCard = ({ theirs, mine }: Conflict) => (
-    <Card
-      title={`Somebody else has ${at.isVersioned ? `saved version ${theirs.version}` : "changed the secret"} meanwhile`}
-      about="Your edit is not saved yet. These are the differences."
-    >
-      <Changes heads={["Stored now", "Your edit"]} before={theirs.data} after={mine} />
-      <div class="row">
-        <Button label="Discard my edit" onClick={close} />
-      </div>
-    </Card>
-  );
   return (
     <>
+      {conflict && <ConflictCard conflict={conflict} onDiscard={close} />}
       {edit || isNew ? (
         <Card title={isNew ? "New secret" : "Edit"}>
           <Editor
             page={`secrets/${at.mount}${at.name}`}
             data={edit?.data ?? {}}
             action={action}
-            onSave={(mine) => saveAfter(edit ?? { version: 0 }, mine)}
+            onSave={(mine) => saveAfter(edit?.seen ?? { version: 0 }, mine)}
             onOverwrite={conflict && ((mine) => saveAfter(conflict.theirs, mine))}
             onCancel={edit && (() => action.run(close))}
           />
@@ -216,14 +242,38 @@ function Content(props: {
           {data && !isJson && <Secrets secrets={Object.entries(data).map(([name, value]) => [name, toText(value)])} />}
         </Card>
       )}
-      {conflict && conflictCard(conflict)}
       {!edit && !isNew && <Messages {...action} />}
     </>
   );
 }
 
+function ConflictCard({ conflict, onDiscard }: { conflict: Conflict; onDiscard: () => void }) {
+  const card = useRef<HTMLDivElement>(null);
+  useEffect(() => card.current?.scrollIntoView({ block: "nearest" }), [conflict]);
+  return (
+    <div role="alert" ref={card}>
+      <Card
+        title={`Somebody else has ${conflict.what} meanwhile`}
+        about="Your edit is not saved yet. These are the differences."
+      >
+        <Changes heads={["Stored now", "Your edit"]} before={conflict.theirs.data} after={conflict.mine} />
+        <div class="row">
+          <Button label="Discard my edit" onClick={onDiscard} />
+        </div>
+      </Card>
+    </div>
+  );
+}
+
 // The row of the metadata also has the fields of a list.
-const METADATA_FIELDS = ["path", "custom_metadata", "max_versions", "delete_version_after", "cas_required"];
+const METADATA_FIELDS = [
+  "path",
+  "custom_metadata",
+  "max_versions",
+  "delete_version_after",
+  "cas_required",
+  "metadata_cas",
+];
 
 function MetadataForm({ at }: { at: KvPath }) {
   const description = useDescription(at.mount);

@@ -67,7 +67,7 @@ export function Versions(props: { at: KvPath; metadata: Loaded<Metadata | null>;
         <Messages {...action} />
       </Card>
       {versions.length > 1 && permissions.allows("read", apiPath(at, "data")) && (
-        <Comparison at={at} numbers={versions.map(([number]) => number)} />
+        <Comparison at={at} numbers={versions.map(([number]) => number)} state={toText(versions)} />
       )}
     </>
   );
@@ -93,6 +93,9 @@ export function DeletionButton(props: {
   const change = async () => {
     await (byNumber ? call("POST", path, { versions: [version] }) : call("DELETE", apiPath(at, "data")));
     await props.onChange();
+    // The server accepts a version that no longer exists. The user may not be allowed to check that.
+    const present = isDeleted && (await readVersion(at, String(version)).catch(() => undefined));
+    if (present && !present.data) throw new Error(`Version ${version} was not restored: it is destroyed.`);
     return `${byNumber ? `Version ${version}` : "The newest version"} was ${isDeleted ? "restored" : "deleted"}.`;
   };
   if (isDeleted) return <ActionButton label={`Undelete${suffix}`} action={props.action} task={change} />;
@@ -101,9 +104,11 @@ export function DeletionButton(props: {
   return <ActionButton label={`Delete${suffix}`} question={question} action={props.action} task={change} />;
 }
 
-function Comparison({ at, numbers }: { at: KvPath; numbers: string[] }) {
+// A new `state` reads the versions again.
+function Comparison({ at, numbers, state }: { at: KvPath; numbers: string[]; state: string }) {
   const [{ from, to }, bind] = useInputs({ from: numbers[1] ?? "", to: numbers[0] ?? "" });
-  const both = useLoaded(`${from} ${to}`, () => Promise.all([readVersion(at, from), readVersion(at, to)]));
+  const both = useLoaded(`${from} ${to} ${state}`, () => Promise.all([readVersion(at, from), readVersion(at, to)]));
+  const gone = [from, to].find((_, side) => both.value && !both.value[side]?.data);
   const choices = numbers.map((number): Choice => [number, number]);
   return (
     <Card title="Difference">
@@ -112,19 +117,28 @@ function Comparison({ at, numbers }: { at: KvPath; numbers: string[] }) {
         <Field label="To version" choices={choices} {...bind("to")} />
       </div>
       <Loading of={both} />
-      {both.value && <Changes heads={["Before", "After"]} before={both.value[0].data} after={both.value[1].data} />}
+      {gone && <p>Version {gone} is deleted or destroyed, so it cannot be compared.</p>}
+      {both.value && !gone && (
+        <Changes heads={["Before", "After"]} before={both.value[0].data} after={both.value[1].data} />
+      )}
     </Card>
   );
 }
 
+export function changedNames(old: Data = {}, present: Data = {}): string[] {
+  const [before, after] = [new Map(Object.entries(old)), new Map(Object.entries(present))];
+  const names = [...new Set([...before.keys(), ...after.keys()])].sort();
+  return names.filter((name) => JSON.stringify(before.get(name)) !== JSON.stringify(after.get(name)));
+}
+
+// The values are JSON, which shows spaces at their ends, and tells a number from a text.
 export function Changes(props: { heads: string[]; before?: Data; after?: Data }) {
   const [isShown, setShown] = useState(false);
   const [before, after] = [new Map(Object.entries(props.before ?? {})), new Map(Object.entries(props.after ?? {}))];
-  const names = [...new Set([...before.keys(), ...after.keys()])].sort();
-  const changed = names.filter((name) => JSON.stringify(before.get(name)) !== JSON.stringify(after.get(name)));
+  const changed = changedNames(props.before, props.after);
   if (changed.length === 0) return <p class="quiet">There is no difference.</p>;
   const how = (name: string) => (!before.has(name) ? "added" : after.has(name) ? "changed" : "removed");
-  const value = (it: unknown) => it !== undefined && (isShown ? <code>{toText(it)}</code> : "••••••");
+  const value = (it: unknown) => it !== undefined && (isShown ? <code>{JSON.stringify(it)}</code> : "••••••");
   const rows = changed.map((name) => [name, how(name), value(before.get(name)), value(after.get(name))]);
   return (
     <>

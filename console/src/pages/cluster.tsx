@@ -8,6 +8,7 @@ import { Badge, Card, PageHead } from "../components/layout";
 import { Loading, Messages } from "../components/messages";
 import { nameCell, Table } from "../components/table";
 import { type Fact, Facts } from "../components/values";
+import { Warnings } from "../components/warnings";
 import { duration } from "../format";
 import { type Loaded, useAction, useLoaded } from "../hooks";
 import { usePermissions } from "../permissions";
@@ -111,10 +112,14 @@ export function Cluster({ status, onChange }: { status: SealStatus; onChange: ()
   const leader = useLoaded("leader", () => bare<Leader>("GET", "sys/leader"), INTERVAL);
   const nodes = useLoaded(
     "nodes",
-    async () => (await read<{ config: { servers: Server[] } }>("sys/storage/raft/configuration")).config.servers,
+    () => call<{ config: { servers: Server[] } }>("GET", "sys/storage/raft/configuration"),
     INTERVAL,
   );
-  const autopilot = useLoaded("autopilot", () => read<Autopilot>("sys/storage/raft/autopilot/state"), INTERVAL).value;
+  const state = useLoaded("autopilot", () => call<Autopilot>("GET", "sys/storage/raft/autopilot/state"), INTERVAL);
+  const warnings = [...new Set([nodes, state].flatMap((it) => (!it.error && it.value?.warnings) || []))];
+  const hasNoQuorum = warnings.some((text) => text.includes("quorum"));
+  // Old figures would show a dead node as healthy.
+  const autopilot = state.error || nodes.error ? undefined : state.value?.data;
   const audit = useLoaded("audit", () => read<Record<string, { type: string }>>("sys/audit"), 10 * INTERVAL).value;
   const seals = useLoaded(
     "seals",
@@ -132,13 +137,18 @@ export function Cluster({ status, onChange }: { status: SealStatus; onChange: ()
           <Badge tone="bad">sealed</Badge> {hasFailed ? server?.reason : "serves no requests until it is unsealed"}
         </>
       );
-    if (!server) return "";
-    const behind = newest - server.last_index;
-    const state = server.healthy ? "healthy" : `not healthy${server.reason ? ` (${server.reason})` : ""}`;
+    if (!server) return (state.error || nodes.error) && <Badge>unknown</Badge>;
+    // A new leader does not know the log of a node that has not answered it.
+    const behind = server.last_index ? `${newest - server.last_index} entries behind` : "its distance is unknown";
+    const isGood = server.healthy && !hasNoQuorum;
+    const word = server.healthy
+      ? isGood
+        ? "healthy"
+        : "without a quorum"
+      : `not healthy${server.reason ? ` (${server.reason})` : ""}`;
     return (
       <>
-        <Badge tone={server.healthy ? "good" : "bad"}>{state}</Badge> {behind} entries behind, last contact{" "}
-        {roughly(server.last_contact)} ago
+        <Badge tone={isGood ? "good" : "bad"}>{word}</Badge> {behind}, last contact {roughly(server.last_contact)} ago
       </>
     );
   };
@@ -152,7 +162,6 @@ export function Cluster({ status, onChange }: { status: SealStatus; onChange: ()
   const seal = async () => {
     await call("PUT", "sys/seal");
     onChange();
-    return "The cluster is sealed.";
   };
   const stepDown = async () => {
     await call("PUT", "sys/step-down");
@@ -184,13 +193,15 @@ export function Cluster({ status, onChange }: { status: SealStatus; onChange: ()
           />
         )}
       </PageHead>
+      <Messages error={hasNoQuorum ? new Error(warnings.join(" ")) : undefined} />
+      {!hasNoQuorum && <Warnings texts={warnings} />}
       <Messages {...action} />
       <Card title="Nodes">
         <Loading of={nodes} />
         <Table
           label="Nodes"
           head={["Node", "Cluster address", "Role", "Health", "Data"]}
-          rows={(nodes.value ?? []).map((node) => [
+          rows={(nodes.value?.data.config.servers ?? []).map((node) => [
             nameCell(node.node_id),
             nameCell(node.address),
             node.leader ? <strong key="role">leader</strong> : nameCell(node.voter ? "voter" : "non-voter"),
@@ -203,7 +214,7 @@ export function Cluster({ status, onChange }: { status: SealStatus; onChange: ()
       <Card title="State">
         <Facts
           facts={[
-            ["Active node", active || "none at the moment"],
+            ["Active node", leader.error ? "unknown" : active || "none at the moment"],
             ["Failure tolerance", autopilot?.failure_tolerance ?? "unknown"],
             ["Seal", `${status.type}, unsealed; ${status.t} of ${status.n} ${shares}`],
             ...(seals?.backends.map(sealState) ?? []),

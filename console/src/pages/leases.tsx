@@ -45,9 +45,10 @@ async function listLeases(path: string): Promise<string[]> {
 function LeaseFolder({ path }: { path: string }) {
   const names = useLoaded(path, () => listLeases(path));
   const action = useAction();
-  const canRevoke = usePermissions().allows("update", `sys/leases/revoke-prefix/${path}`, { sudo: true });
+  const revocation = `sys/leases/revoke-prefix/${path.slice(0, -1)}`;
+  const canRevoke = usePermissions().allows("update", revocation, { sudo: true });
   const revokeAll = async () => {
-    await call("POST", `sys/leases/revoke-prefix/${path}`);
+    await call("POST", revocation, { sync: true });
     await names.reload();
     return "The leases were revoked.";
   };
@@ -108,7 +109,7 @@ function Lease({ id }: { id: string }) {
             ]}
           />
           <div class="row">
-            {lease.value.renewable && permissions.allows("update", renewPath) && (
+            {lease.value.renewable && !id.startsWith("auth/") && permissions.allows("update", renewPath) && (
               <ActionButton label="Renew" action={action} task={renew} />
             )}
             {permissions.allows("update", revokePath) && (

@@ -12,6 +12,7 @@ import { type Action, useAction, useInputs, useLoaded } from "../hooks";
 import { go, type Link, link } from "../location";
 import { namespacePath, namespaces } from "../namespace";
 import { usePermissions } from "../permissions";
+import { useShownOnce } from "../unsaved";
 
 const PATH = "sys/namespaces/";
 const LOCK = `${PATH}api-lock/lock/`;
@@ -41,6 +42,7 @@ export function Namespaces() {
   const [action, permissions, trail] = [useAction(), usePermissions(), ancestorLinks()];
   // The keys of the locks that this page has set, by the name of their namespace.
   const [unlockKeys, setUnlockKeys] = useState<[string, string][]>([]);
+  const onCopied = useShownOnce(unlockKeys.at(-1));
   const [unlocking, setUnlocking] = useState<string>();
   const unlocked = async (name: string) => {
     await children.reload();
@@ -115,7 +117,7 @@ export function Namespaces() {
       </Card>
       {unlockKeys.length > 0 && (
         <Card title="Unlock keys" about="Store each key now: the server does not show it again.">
-          <Secrets secrets={unlockKeys} />
+          <Secrets secrets={unlockKeys} onCopied={onCopied} />
         </Card>
       )}
       {unlocking && <Unlock key={unlocking} name={unlocking} outcome={action} onDone={() => unlocked(unlocking)} />}

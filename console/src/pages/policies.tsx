@@ -9,6 +9,7 @@ import { Card, NameLink, PageHead } from "../components/layout";
 import { Loading, Messages } from "../components/messages";
 import { FilteredTable } from "../components/table";
 import { Value } from "../components/values";
+import { time, toText } from "../format";
 import { useAction, useLoaded } from "../hooks";
 import { findKvWarnings } from "../kv/rules";
 import { go, type Link, type Location, link } from "../location";
@@ -80,14 +81,17 @@ const KEPT_FIELDS = [
   "allow_wildcards_in_identity_templates",
 ];
 
+async function readPolicy(path: string) {
+  const stored = await orNone(read<Data & { policy: string }>(path, { detailed: "true" }));
+  // A write resets the settings that it leaves out. With the version -1, the server only creates.
+  const kept = Object.fromEntries(KEPT_FIELDS.map((field) => [field, stored?.[field] || undefined]));
+  const settings: Data = { ...kept, cas: stored ? stored.version : -1 };
+  return { isNew: !stored, policy: stored?.policy ?? EXAMPLE, kept: settings };
+}
+
 function Policy({ name }: { name: string }) {
   const path = `sys/policies/acl/${name}`;
-  const found = useLoaded(name, async () => {
-    const stored = await orNone(read<Data & { policy: string }>(path));
-    // A write resets the settings that it leaves out. With the version -1, the server only creates.
-    const kept = Object.fromEntries(KEPT_FIELDS.map((field) => [field, stored?.[field] || undefined]));
-    return { isNew: !stored, policy: stored?.policy ?? EXAMPLE, kept: { ...kept, cas: stored ? stored.version : -1 } };
-  });
+  const found = useLoaded(name, () => readPolicy(path));
   const [edit, setEdit] = useState<string>();
   const [hasConflict, setConflict] = useState(false);
   const removal = useAction();
@@ -99,13 +103,20 @@ function Policy({ name }: { name: string }) {
   const warnings = findKvWarnings(text, mounts.value ?? []);
   const save = async () => {
     if (warnings.length > 0 && !(await confirm("Save anyway", warnings.join(" ")))) return undefined;
-    const answer = await call("PUT", path, { ...found.value?.kept, policy: text }).catch(async (error) => {
-      if (!error.message.includes("check-and-set")) throw error;
+    const refuse = async () => {
       setEdit(text);
-      await found.reload();
+      const isGone = (await found.reload())?.isNew;
       setConflict(true);
-      throw new Error("Not saved: somebody else has changed this policy meanwhile. Saving again replaces their rules.");
-    });
+      const what = isGone
+        ? "deleted this policy meanwhile. Saving again creates it anew"
+        : "changed this policy meanwhile. Saving again replaces their rules";
+      throw new Error(`Not saved: somebody else has ${what}.`);
+    };
+    // A policy that was deleted and written again can have the same version.
+    if (toText(await readPolicy(path)) !== toText(found.value)) return refuse();
+    const answer = await call("PUT", path, { ...found.value?.kept, policy: text }).catch((error) =>
+      error.message.includes("check-and-set") ? refuse() : Promise.reject(error),
+    );
     setConflict(false);
     if (await found.reload()) setEdit(undefined);
     return withWarnings("The policy was saved.", answer);
@@ -116,7 +127,9 @@ function Policy({ name }: { name: string }) {
   };
   if (name === "root")
     return <PageHead title={name} trail={TRAIL} about="This policy allows everything and has no text." />;
-  const about = isNew ? "This policy does not exist yet. The rules below are an example." : undefined;
+  const end = found.value?.kept.expiration;
+  const expiry = typeof end === "string" ? `This policy expires at ${time(end)}.` : undefined;
+  const about = isNew ? `This policy does not exist yet.${edit ? "" : " The rules below are an example."}` : expiry;
   const question = `Delete the policy ${name}? Tokens with this policy lose its permissions.`;
   const canDelete = isNew === false && name !== "default" && permissions.allows("delete", path);
   const notes = warnings.map((warning) => (

@@ -2,7 +2,7 @@
 
 import { Fragment } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { type Auth, call, signIn } from "../api";
+import { type Auth, call, isDenied, signIn } from "../api";
 import { Form } from "../components/actions";
 import { Button, Checkbox, type Choice, Field } from "../components/controls";
 import { Card, PageHead } from "../components/layout";
@@ -129,21 +129,28 @@ export function SignIn(props: { hasEnded: boolean; onDone: (isSameOwner: boolean
   };
   const enter = async () => {
     const { token, name, password, role } = form;
-    const mount = form.mount || way;
+    const mount = form.mount.trim().replace(/^\/+|\/+$/g, "") || way;
     if (way === "token") return begin({ client_token: token });
     if (way === "oidc") return begin(await atProvider(window.open("", "_blank"), mount, role, namespace));
     const [path, body] = way === "github" ? ["login", { token: form.gitHubToken }] : [`login/${name}`, { password }];
-    return begin((await call("POST", `auth/${mount}/${path}`, body, { namespace })).auth);
+    const answer = await call("POST", `auth/${mount}/${path}`, body, { namespace }).catch((error) => {
+      if (!isDenied(error)) throw error;
+      throw new Error(
+        `${error.message}: check the namespace and the mount path, and that your account is not disabled.`,
+      );
+    });
+    return begin(answer.auth);
   };
 
   if (second) return <SecondFactor second={second} onToken={begin} onBack={() => setSecond(undefined)} />;
   const hasPassword = way === "userpass" || way === "ldap";
   return (
     <Card>
-      <PageHead title={props.hasEnded ? "Your token has expired or was revoked" : "Sign in"} />
+      <PageHead title={props.hasEnded ? "Your token no longer works" : "Sign in"} />
       {props.hasEnded && (
         <p>
-          Sign in as the same user to continue: everything that you have entered is still there. To discard it,{" "}
+          It has expired or was revoked, or your entity is disabled. Sign in as the same user to continue: what you have
+          entered is still there, except in a cubbyhole. To discard it,{" "}
           <Button label="sign out" kind="link" onClick={props.onLeave} />
         </p>
       )}

@@ -83,7 +83,7 @@ function PastData() {
 
 interface Status {
   name: string;
-  last_snapshot_end?: string | null;
+  last_success?: string | null;
   last_snapshot_error?: string;
   last_snapshot_warning?: string;
   next_snapshot_start?: string | null;
@@ -102,10 +102,14 @@ function SelfCheck({ verify_status: word, verify_error: error, last_verified_tim
 }
 
 function Schedules() {
-  const found = useLoaded("schedules", async () => {
-    const { keys: names } = await list(`${SCHEDULES}/config`);
-    return Promise.all(names.map(async (name) => ({ ...(await read<Status>(`${SCHEDULES}/status/${name}`)), name })));
-  });
+  const found = useLoaded(
+    "schedules",
+    async () => {
+      const { keys: names } = await list(`${SCHEDULES}/config`);
+      return Promise.all(names.map(async (name) => ({ ...(await read<Status>(`${SCHEDULES}/status/${name}`)), name })));
+    },
+    5000,
+  );
   const action = useAction();
   const permissions = usePermissions();
   const row = ({ name, ...status }: Status) => {
@@ -116,10 +120,16 @@ function Schedules() {
     };
     return [
       <NameLink key="name" base="snapshots/" name={name} />,
-      time(status.last_snapshot_end ?? "none yet"),
+      time(status.last_success ?? "none yet"),
       time(status.next_snapshot_start ?? ""),
-      status.last_snapshot_error || status.last_snapshot_warning,
-      <SelfCheck key="check" {...status} />,
+      status.last_snapshot_error ? (
+        <>
+          <Badge tone="bad">failed</Badge> {status.last_snapshot_error}
+        </>
+      ) : (
+        status.last_snapshot_warning
+      ),
+      !status.last_snapshot_error && <SelfCheck key="check" {...status} />,
       permissions.allows("delete", `${SCHEDULES}/config/${name}`, { sudo: true }) && (
         <ActionButton
           key="end"
@@ -168,7 +178,7 @@ function RestoreFile({ onDone }: { onDone: (message: string) => void }) {
   const [file, setFile] = useState<File>();
   const id = useId();
   const restore = async () => {
-    const question = `Replace all data of this cluster with the snapshot ${file?.name}?`;
+    const question = `Replace all data of this cluster with the snapshot ${file?.name}? That also replaces the schedules of snapshots.`;
     if (!(await confirm("Restore", question, { name: "restore" }))) return;
     const upload = { body: file, mediaType: "application/octet-stream", query: { report: "true" } };
     const response = await send("POST", "sys/storage/raft/snapshot", upload);

@@ -13,6 +13,7 @@ import { isPermitted } from "../generic/permitted";
 import { useAction, useInputs } from "../hooks";
 import type { Location } from "../location";
 import { usePermissions } from "../permissions";
+import { confirmNewResult } from "../unsaved";
 
 export function Tools({ at: { query } }: { at: Location }) {
   const system = useDescription("sys/");
@@ -42,6 +43,8 @@ function Wrap() {
   const [{ secret, wrapTtl }, bind] = useInputs({ secret: "", wrapTtl: "30m" });
   const [answer, setAnswer] = useState<Answer>();
   const wrap = async () => {
+    if (!(await confirmNewResult())) return;
+    setAnswer(undefined);
     setAnswer(await call("POST", "sys/wrapping/wrap", { secret }, { wrapTtl }));
     bind("secret").onChange("");
   };
@@ -66,7 +69,8 @@ function Unwrap() {
   const send = async (step: string) => {
     // Without a token, the server would use the user's own.
     if (!token.trim()) throw new Error("Enter the wrapping token first.");
-    // The last result stays after an error, because an answer can be unwrapped only once.
+    if (!(await confirmNewResult())) return;
+    setResult(undefined);
     const answer = await call("POST", `sys/wrapping/${step}`, { token: token.trim() });
     setResult({ answer, isSecret: step === "unwrap" && !answer.auth });
   };

@@ -5,6 +5,7 @@ import { bare } from "../api";
 import { ActionButton, Form } from "../components/actions";
 import { Field } from "../components/controls";
 import { Card, PageHead } from "../components/layout";
+import { Warnings } from "../components/warnings";
 import { useAction } from "../hooks";
 
 export interface SealStatus {
@@ -23,17 +24,30 @@ export interface SealStatus {
   warnings?: string[];
 }
 
-export function Unseal({ status, onChange }: { status: SealStatus; onChange: () => void }) {
+// The node can check shares only together, and a node without data only with the help of its cluster.
+function describeProgress({ progress, t }: SealStatus, counted: number): string[] {
+  if (progress >= t) return ["The node has enough shares, and checks them when it reaches a quorum of its cluster."];
+  return progress < counted ? ["The node has dropped the shares: one was wrong, or somebody has started over."] : [];
+}
+
+export function Unseal({ status, onChange }: { status: SealStatus; onChange: () => unknown }) {
   const [share, setShare] = useState("");
+  // The number of shares after the last one of this page.
+  const [counted, setCounted] = useState(0);
   const action = useAction();
   const give = async () => {
+    setCounted(0);
     const next = await bare<SealStatus>("PUT", "sys/unseal", { key: share.trim() });
     setShare("");
-    onChange();
-    return next.sealed ? "The server accepted the share." : "This node is unsealed.";
+    await onChange();
+    if (!next.sealed) return "This node is unsealed.";
+    if (next.progress === status.progress) throw new Error("The node has this share already.");
+    setCounted(next.progress);
+    return undefined;
   };
   const forget = async () => {
     await bare("PUT", "sys/unseal", { reset: true });
+    setCounted(0);
     onChange();
     return "The shares entered so far were dropped.";
   };
@@ -60,6 +74,7 @@ export function Unseal({ status, onChange }: { status: SealStatus; onChange: () 
           {status.unseal_next_try}.
         </p>
       )}
+      <Warnings texts={[...(status.warnings ?? []), ...describeProgress(status, counted)]} />
       <progress max={status.t} value={status.progress} aria-label="Shares entered" />
       <Form submit="Unseal" onSubmit={give} action={action} buttons={startOver}>
         <Field label="Unseal key" kind="password" value={share} onChange={setShare} required />

@@ -142,6 +142,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             .with_response_fields(&[
                 Field::new("last_snapshot_start", FieldKind::Moment, "When the last snapshot started."),
                 Field::new("last_snapshot_end", FieldKind::Moment, "When the last snapshot was stored and checked."),
+                Field::new("last_success", FieldKind::Moment, "When the last successful snapshot ended."),
                 Field::new(
                     "last_snapshot_error",
                     FieldKind::Text,
@@ -524,6 +525,7 @@ fn status_to_json(schedule: &Schedule, status: Option<Status>) -> Map<String, Va
         Some(status) => json!({
             "last_snapshot_start": status.start.rfc3339(),
             "last_snapshot_end": status.end.map(UnixTime::rfc3339),
+            "last_success": status.last_success().map(UnixTime::rfc3339),
             "last_snapshot_error": status.failure().unwrap_or_default(),
             "last_snapshot_url": status.url,
             "last_snapshot_warning": status.warning,

@@ -51,6 +51,10 @@ pub(super) async fn write_group(core: &Core, context: &mut EndpointContext<'_>, 
     if old.is_none() && by == LookupBy::Id {
         return Err(Error::invalid("invalid group ID"));
     }
+    let seen = context.request.text("if_last_update_time")?;
+    if seen.is_some() && seen != old.as_ref().map(|old| old.updated.rfc3339()) {
+        return Err(Error::field("if_last_update_time", "did not match the current version of the group"));
+    }
     let mut group = old.clone().unwrap_or_else(|| new_group(core, context));
     match (optional_text(context, "type")?.as_deref(), &old) {
         (None, _) => {}

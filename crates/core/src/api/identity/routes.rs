@@ -98,6 +98,7 @@ const GROUP: &[Field] = &[
         .names_from("entity/id")
         .user_data(),
     Field::new("member_group_ids", FieldKind::List, "Ids of the groups in the group.").names_from("group/id"),
+    Field::new("if_last_update_time", FieldKind::Text, "Write only if the group still has this `last_update_time`."),
 ];
 const GROUP_SHOWN: &[Field] = &[
     ID,

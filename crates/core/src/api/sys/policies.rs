@@ -38,7 +38,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "policies/acl/{name...}",
         about: "A policy, which grants capabilities to tokens.",
-        fields: &[NAME, TEXT.required_with(NO_TEXT), CAS, CAS_REQUIRED, TTL, EXPIRATION, SLASHES, WILDCARDS],
+        fields: &[NAME, TEXT.required_with(NO_TEXT), DETAILED, CAS, CAS_REQUIRED, TTL, EXPIRATION, SLASHES, WILDCARDS],
         verbs: &[
             read(READS, serve!(read_policy, value("policy")))
                 .in_namespaces()
@@ -105,7 +105,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-const READS: &str = "Returns the policy: only its name and text if it never expires and was written without \"cas\".";
+const READS: &str = "Returns the policy. Without \"detailed\", only its name and text if it never expires and was written without \"cas\".";
 
 const SHOWN: &[Field] = &[NAME, TEXT, COUNT, MODIFIED, CAS_REQUIRED, EXPIRATION, SLASHES, WILDCARDS];
 const OLD_SHOWN: &[Field] = &[NAME, RULES, COUNT, MODIFIED, CAS_REQUIRED, EXPIRATION, SLASHES, WILDCARDS];
@@ -122,6 +122,8 @@ const CAS: Field = Field::new(
     FieldKind::Integer,
     "Version that the policy must have before the write; -1 if it must not exist.",
 );
+const DETAILED: Field =
+    Field::new("detailed", FieldKind::Flag, "Whether a read always has the version and the settings.");
 const CAS_REQUIRED: Field = Field::new("cas_required", FieldKind::Flag, "Whether each write needs \"cas\".");
 const TTL: Field = Field::new(
     "ttl",
@@ -221,7 +223,8 @@ async fn read_policy(core: &Core, context: &mut EndpointContext<'_>, text: &'sta
         None => core.access.policy(context.unsealed, context.namespace(), &name).await?.ok_or(Error::Absent)?.record,
     };
     let stored = &record.stored;
-    let data = if stored.is_plain() { policy_to_json(stored, text) } else { policy_details_to_json(stored, text) };
+    let is_short = stored.is_plain() && context.request.flag(DETAILED.name)? != Some(true);
+    let data = if is_short { policy_to_json(stored, text) } else { policy_details_to_json(stored, text) };
     let response = Response { data: Some(data), warnings: scan_warning(stored), ..Response::default() };
     Ok(if text == RULES.name { response.with_top_level_data() } else { response })
 }
