@@ -50,7 +50,8 @@ impl ChangedSecret {
     /// Returns whether the answer to a read or a list may have changed. `path` begins at the root. In KV version 2, it may
     /// lack the part after the mount, as in a template.
     pub fn affects(&self, path: &str, is_list: bool) -> bool {
-        let path = format!("{}/", path.split('?').next().unwrap_or_default().trim_matches('/'));
+        let segments = path.split('?').next().unwrap_or_default().split('/');
+        let path: String = segments.filter(|part| !matches!(*part, "" | ".")).flat_map(|part| [part, "/"]).collect();
         let Some(inner) = path.strip_prefix(&self.mount) else { return false };
         let parts: &[&str] = if self.is_versioned { &["", "data/", "metadata/", "subkeys/"] } else { &[""] };
         let name = format!("{}/", self.path.strip_prefix("data/").filter(|_| self.is_versioned).unwrap_or(&self.path));
@@ -106,7 +107,7 @@ mod tests {
     #[test]
     fn a_change_affects_each_spelling_of_its_secret_and_the_folders_above() {
         let secret = ChangedSecret { mount: "team/kv/".into(), path: "data/shop/db".into(), is_versioned: true };
-        for read in ["team/kv/shop/db", "/team/kv/data/shop/db?version=2", "team/kv/metadata/shop/db"] {
+        for read in ["team/kv//shop/./db/", "/team/kv/data/shop/db?version=2", "team/kv/metadata/shop/db"] {
             assert!(secret.affects(read, false), "{read}");
         }
         for read in ["kv/shop/db", "team/kv/shop", "team/kv/shop/db2", "team/kv2/shop/db"] {

@@ -35,6 +35,7 @@ pub(crate) enum Notice {
     Gap {
         namespace: Namespace,
         path: String,
+        is_child: bool,
     },
     /// Changes are missing.
     Loss,
@@ -103,7 +104,7 @@ pub(crate) async fn derive(
         // The subscribers within the namespace end by their own checks.
         let parent = find_namespace(before.parent()).await?;
         return Ok(parent
-            .map(|namespace| Notice::Gap { namespace, path: format!("{}/", before.name()) })
+            .map(|namespace| Notice::Gap { namespace, path: format!("{}/", before.name()), is_child: true })
             .into_iter()
             .collect());
     }
@@ -113,9 +114,11 @@ pub(crate) async fn derive(
         let decode = |value| Ok::<_, Error>(open(value)?.map(|plain| Mount::decode(key, &plain)).transpose()?);
         let mounts = [decode(&change.before)?, decode(&change.after)?];
         let [before, after] = mounts.each_ref().map(|mount| mount.as_ref().and_then(served_place));
-        // A new mount is empty, unless a job has filled it.
+        // Nobody has read from a new mount. One that arrives from another namespace has a record before it is served.
         let paths = [before, after].into_iter().flatten().filter(|_| before != after && mounts[0].is_some());
-        return Ok(paths.map(|(path, _)| Notice::Gap { namespace: namespace.clone(), path: path.into() }).collect());
+        return Ok(paths
+            .map(|(path, _)| Notice::Gap { namespace: namespace.clone(), path: path.into(), is_child: false })
+            .collect());
     }
     let Some((uuid, path)) = schema::split_data_key(key) else { return Ok(Vec::new()) };
     let table = core.mounts.table_of(unsealed, id).await?;

@@ -46,7 +46,6 @@ async fn publish_after_election(core: &Core, queue: &Queue) -> Result<Instant, C
         let began = Instant::now();
         plant!("events-without-read-index", return publish(core, queue, u64::MAX).await.map(|()| began));
         if let Ok(index) = core.raft.read_index().await {
-            plant!("events-ahead-of-leader", let index = u64::MAX);
             return publish(core, queue, index).await.map(|()| began);
         }
         plant!("events-outlive-quorum", wait.extend(began.elapsed() + Duration::from_secs(1)));

@@ -116,15 +116,16 @@ pub(crate) struct Queue {
     pub progress: watch::Sender<Progress>,
     /// Wakes the publisher.
     pub changed: Notify,
-    /// The subscriptions of each tenant.
+    /// The subscriptions of each tenant, and of each token.
     pub tenants: ShareTable,
+    pub tokens: ShareTable,
 }
 
 impl Queue {
     pub fn new(clock: Clock) -> Queue {
         let lists = Lists { changes: Recent::EMPTY, notices: Recent::EMPTY, subscribers: 0, has_publisher: false };
-        let (progress, changed, tenants) = Default::default();
-        Queue { clock, lists: Mutex::new(lists), progress, changed, tenants }
+        let (progress, changed, tenants, tokens) = Default::default();
+        Queue { clock, lists: Mutex::new(lists), progress, changed, tenants, tokens }
     }
 
     /// Drops everything, and closes all subscriptions.

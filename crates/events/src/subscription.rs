@@ -15,7 +15,7 @@ use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::policy::Acl;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::meter;
-use holdfast_base::runtime::shares::Share;
+use holdfast_base::runtime::shares::{Share, TenantId};
 use holdfast_base::telemetry::Metric;
 use holdfast_base::text::glob::matches_glob;
 use holdfast_core::Core;
@@ -23,9 +23,9 @@ use holdfast_core::request::Caller;
 use holdfast_node::audit::condition::Condition;
 use holdfast_node::namespace::Namespace;
 
-/// Number of subscriptions on a node, and of one tenant there.
+/// Number of subscriptions on a node, and of one tenant or token there.
 const SUBSCRIPTIONS_MAX: usize = 4096;
-const OF_A_TENANT_MAX: usize = 1024;
+const SHARE_MAX: usize = 1024;
 
 /// A subscriber that reads nothing for this time is closed.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -51,6 +51,13 @@ impl Selection {
         })
     }
 
+    async fn lower_rules(&self, core: &Core, caller: &Caller) -> Result<BTreeMap<String, Arc<Acl>>> {
+        if self.descendants.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        core.lower_rules(&core.node.require_unsealed().await?, caller).await
+    }
+
     fn includes(&self, event: &Event) -> bool {
         self.types.contains(&event.event_type.as_str())
             && self.covers(&event.namespace)
@@ -58,10 +65,10 @@ impl Selection {
     }
 }
 
-/// A place among the subscriptions of the node and of a tenant.
+/// A place among the subscriptions of the node, of a tenant and of a token.
 struct Place {
     queue: Arc<Queue>,
-    _of_tenant: Option<Share>,
+    _shares: [Option<Share>; 2],
 }
 
 impl Drop for Place {
@@ -81,6 +88,8 @@ pub(crate) struct Subscription {
     request: Request,
     /// The caller's rules in the subscription's namespace. The subscription ends if they change.
     rules: Arc<Acl>,
+    /// Likewise its rules from groups in the namespaces below, if the subscription covers such namespaces.
+    lower_rules: BTreeMap<String, Arc<Acl>>,
     /// Log index of the last change of the replication mode.
     turn: u64,
     /// The read index of the handshake.
@@ -100,12 +109,15 @@ impl Subscription {
         selection: Selection,
     ) -> Result<Subscription> {
         let full = |whose: &str| Error::Unavailable(format!("{whose} has too many subscriptions to events"));
-        let take_share = |tenant| queue.tenants.try_take(tenant, 1, OF_A_TENANT_MAX).ok_or_else(|| full("the tenant"));
+        let take_share = |tenant| queue.tenants.try_take(tenant, 1, SHARE_MAX).ok_or_else(|| full("the tenant"));
         let of_tenant = selection.namespace.tenant().map(|tenant| take_share(tenant.id)).transpose()?;
+        // Two tokens whose hashes begin alike share one limit.
+        let token = TenantId(u32::from_be_bytes(caller.hash.first_chunk().copied().unwrap_or_default()));
+        let of_token = queue.tokens.try_take(token, 1, SHARE_MAX).ok_or_else(|| full("the token"))?;
         if queue.add_subscriber(SUBSCRIPTIONS_MAX).ok_or_else(|| full("this node"))? {
             tokio::spawn(publisher::run(core.downgrade(), Arc::clone(queue)));
         }
-        let place = Place { queue: Arc::clone(queue), _of_tenant: of_tenant };
+        let place = Place { queue: Arc::clone(queue), _shares: [of_tenant, Some(of_token)] };
         let (progress, turn) = (queue.progress.subscribe(), core.raft.state().site().standing.turn);
         let seen = *progress.borrow();
         // The Vault Secrets Operator reads before it subscribes, and not after a reconnection. Repeated events do it no harm.
@@ -113,6 +125,7 @@ impl Subscription {
         let failed = |reason: Closure| Error::Unavailable(reason.describe().1.into());
         let start = meter::shared(core.raft.read_index()).await.map_err(|_| failed(Closure::Quorum))?;
         let position = queue.position(start, wants_earlier).ok_or_else(|| failed(Closure::Slow))?;
+        let lower_rules = selection.lower_rules(core, &caller).await?;
         let (core, selection) = (core.clone(), Arc::new(selection));
         Ok(Subscription {
             core,
@@ -123,6 +136,7 @@ impl Subscription {
             caller,
             request,
             rules,
+            lower_rules,
             turn,
             start,
             wants_earlier,
@@ -199,6 +213,10 @@ impl Subscription {
                 selection.includes(event) && allows(&rules, event)
             }
             Notice::Event(event) => selection.includes(event),
+            // A pattern may match a namespace far below the child.
+            Notice::Gap { namespace, is_child: true, .. } => {
+                !selection.descendants.is_empty() && namespace.is_within(selection.namespace.id())
+            }
             Notice::Gap { namespace, .. } => selection.covers(namespace),
             Notice::Loss => true,
         };
@@ -220,8 +238,12 @@ impl Subscription {
                     text.extend_from_slice(&event.line);
                     count += 1;
                 }
-                Notice::Gap { namespace, path }
-                    if rules.get(namespace.path()).is_some_and(|rules| rules.allows_any_below(path)) =>
+                Notice::Gap { namespace, path, .. }
+                    if rules.get(namespace.path()).is_some_and(|rules| rules.allows_any_below(path))
+                        || self
+                            .lower_rules
+                            .keys()
+                            .any(|below| below.starts_with(&[namespace.path(), path].concat())) =>
                 {
                     end = Err(Closure::Mount);
                     break;
@@ -256,6 +278,10 @@ impl Subscription {
             core.present_caller(&unsealed, &self.caller, &self.request).await.map_err(|_| Closure::Access)?;
         let present = core.rules_of(&unsealed, &caller, &own).await.map_err(|_| Closure::Access)?;
         if !Arc::ptr_eq(&present, &self.rules) && present != self.rules {
+            return Err(Closure::Access);
+        }
+        let lower = self.selection.lower_rules(core, &caller).await.map_err(|_| Closure::Access)?;
+        if lower != self.lower_rules {
             return Err(Closure::Access);
         }
         self.rules = Arc::clone(&present);

@@ -53,6 +53,7 @@ const WITHOUT_SCRIPT: &[(&str, &[&str])] = &[
         "it only computes an answer",
         &[
             "POST sys/decode-token",
+            "POST sys/events/check",
             "POST sys/internal/specs/openapi",
             "POST sys/policies/explain",
             "POST sys/policies/who",

@@ -91,6 +91,7 @@ impl Proxy {
                 return error_response(StatusCode::BAD_REQUEST, &format!("failed to clear cache: {message}"));
             }
         };
+        self.clear_static_secrets();
         if let Some(store) = &self.cache {
             wanted.clear(&mut store.lock());
         }

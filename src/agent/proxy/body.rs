@@ -72,12 +72,20 @@ where
 pub(super) struct ProxyBody {
     first: Bytes,
     rest: Option<Rest>,
+    end: Option<End>,
 }
+
+type End = Pin<Box<dyn Future<Output = u8> + Send + Sync>>;
 
 impl ProxyBody {
     /// Makes a body of the part that was read, and the rest, if there is one.
     pub fn new(first: Bytes, rest: Option<Rest>) -> ProxyBody {
-        ProxyBody { first, rest }
+        ProxyBody { first, rest, end: None }
+    }
+
+    /// Breaks an endless answer off at `end`. The agent's stop would wait for it otherwise.
+    pub fn until(self, end: End) -> ProxyBody {
+        ProxyBody { end: Some(end), ..self }
     }
 }
 
@@ -94,6 +102,10 @@ impl Body for ProxyBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         if !self.first.is_empty() {
             return Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut self.first)))));
+        }
+        if self.end.as_mut().is_some_and(|end| end.as_mut().poll(cx).is_ready()) {
+            self.end = None;
+            return Poll::Ready(Some(Err(io::ErrorKind::ConnectionAborted.into())));
         }
         match &mut self.rest {
             Some(rest) => Pin::new(rest).poll_frame(cx),

@@ -56,7 +56,11 @@ impl Proxy {
     async fn forward_request(self: &Arc<Self>, request: http::Request<Incoming>, is_own: bool) -> Response<ProxyBody> {
         let (head, body) = request.into_parts();
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str()).to_string();
-        let mut headers = head.headers;
+        let (mut headers, is_subscription) = (head.headers, target.contains("/sys/events/subscribe/"));
+        if is_subscription && headers.contains_key(header::UPGRADE) {
+            let advice = "the agent forwards no WebSocket: connect to the server, or read the events without Upgrade";
+            return error_response(StatusCode::BAD_REQUEST, advice);
+        }
         remove_hop_headers(&mut headers);
         if !is_own {
             self.prepend_namespace(&mut headers);
@@ -111,6 +115,10 @@ impl Proxy {
             Ok(answer) => {
                 if login.is_some() && answer.status() == StatusCode::FORBIDDEN {
                     self.shared.report_token_refused();
+                }
+                if is_subscription {
+                    let stop = self.shared.stop.clone();
+                    return answer.map(|body| body.until(Box::pin(async move { stop.wait().await })));
                 }
                 let Some(token) = hidden else { return answer };
                 redact_token(answer, &token)

@@ -140,6 +140,7 @@ impl Proxy {
         let Some(cache) = &self.static_secrets else { return };
         let take = |notice| {
             let (now, mut state) = (self.shared.runtime.clock.boot(), cache.state.lock());
+            plant!("proxy-ignores-event" if matches!(notice, Notice::Changed(_)), return true);
             match notice {
                 Notice::Opened | Notice::Heartbeat => {
                     state.heard = Some(now);
@@ -175,7 +176,6 @@ impl Proxy {
         let (clock, mut state) = (&self.shared.runtime.clock, cache.state.lock());
         let (now, state) = (clock.boot(), &mut *state);
         let is_heard = state.heard.is_some_and(|heard| now < heard + HEARTBEAT_LIFE);
-        plant!("proxy-ignores-silence", let is_heard = state.heard.is_some());
         if !is_heard {
             return Lookup::NotCached;
         }
@@ -244,6 +244,10 @@ impl Proxy {
         Ok(Response::from_parts(head, body.into()))
     }
 
+    pub(super) fn clear_static_secrets(&self) {
+        self.static_secrets.iter().for_each(|cache| cache.state.lock().remove_readers(|_| true));
+    }
+
     /// Removes what a request through the proxy may have changed, so that its client reads its own write.
     pub(super) fn forget_written(&self, asked: &ProxyRequest) {
         let Some(cache) = self.static_secrets.as_ref().filter(|_| asked.method != Method::GET) else { return };
@@ -283,7 +287,8 @@ impl Proxy {
         for page in due.chunks(PATHS_IN_A_CHECK) {
             let Some(login) = self.current_login() else { break };
             let Some(mut answer) = self.ask_about(page, &token, &namespace).await else { break };
-            if !token.constant_time_eq(login.token.danger_expose()) || namespace != own_namespace {
+            let is_own_token = token.constant_time_eq(login.token.danger_expose());
+            if !is_own_token || namespace != own_namespace {
                 let Some(mut own) = self.ask_about(page, &login.token, own_namespace).await else { break };
                 answer["subscribed"] = own["subscribed"].take();
             }

@@ -8,6 +8,8 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::support::agent::{Agent, create_approle};
+use crate::support::events::Subscriber;
+use crate::support::http::send_raw;
 use crate::support::process::{Running, wait_for_text};
 use crate::support::programs::find_program;
 use crate::support::{Cluster, HttpResponse, call, poll_until, tested_program};
@@ -97,10 +99,30 @@ fn the_proxy_forgets_a_changed_secret_a_revoked_token_and_a_silent_server() {
     poll_until("the revoked token is refused", 20, || (status(&reader) == 403).then_some(()));
 
     wait_for_hit(port, &[], "two");
+    let clear = "POST /proxy/v1/cache-clear HTTP/1.0\r\nContent-Length: 14\r\n\r\n{\"type\":\"all\"}";
+    assert_eq!(send_raw(port, clear.as_bytes()).expect("an answer").status, 200);
+    assert_eq!(call(port, "GET", "secret/data/app", &[], b"").expect("an answer").header("x-cache"), Some("MISS"));
+
+    wait_for_hit(port, &[], "two");
     cluster.nodes[0].kill();
     poll_until("the outage shows", 60, || {
         call(port, "GET", "secret/data/app", &[], b"").ok().filter(|it| it.status >= 500)
     });
+}
+
+#[test]
+fn a_forwarded_subscription_does_not_delay_the_stop() {
+    let mut cluster = Cluster::start_ready(1);
+    let (folder, port) = (cluster.folder.path().join("proxy"), cluster.ports.next());
+    let mut proxy = Agent::start(&folder, &config(&cluster, 0, &folder, &proxy_stanzas(port)));
+    proxy.wait_for_port(port);
+    let refused = call(port, "GET", "sys/events/subscribe/*", &[("Upgrade", "websocket")], b"").expect("an answer");
+    assert!(refused.status == 400 && refused.text().contains("WebSocket"), "{}", refused.text());
+    let mut subscriber = Subscriber::open(port, &cluster.root, "*");
+    assert!(cluster.put(0, "app", "one"));
+    assert_eq!(subscriber.next_change(), "kv-v2/data-write secret/data/app");
+    assert_eq!(proxy.terminate(), Some(0));
+    assert!(!proxy.log().contains("unanswered requests"));
 }
 
 #[test]

@@ -48,6 +48,7 @@ fn each_change_of_a_secret_has_its_events_and_none_has_a_value() {
             "DELETE secret/metadata/a",
             "kv-v2/destroy secret/destroy/a,kv-v2/metadata-delete secret/metadata/a,kv-v2/data-delete secret/data/a",
         ),
+        ("POST secret/metadata/empty {}", "kv-v2/metadata-write secret/metadata/empty"),
         (r#"POST plain/b {"k":"hunter2"}"#, "kv-v1/write plain/b"),
         ("DELETE plain/b", "kv-v1/delete plain/b"),
     ];
@@ -127,6 +128,31 @@ fn a_subscription_ends_with_its_token_its_rules_its_mount_and_the_seal() {
         send(&cluster, &change.replace("TOKEN", &token));
         assert_contains_all(&subscriber.next()["errors"].to_string(), &[reason]);
         assert_eq!(subscriber.lines().count(), 0, "{change}");
+    }
+}
+
+#[test]
+fn a_subscription_ends_with_the_rules_and_the_namespaces_below() {
+    let cluster = Cluster::start_ready(1);
+    let policy = |rules: String| json!({ "policy": rules });
+    let subscribe = policy(r#"path "sys/events/subscribe/*" { capabilities = ["read"] }"#.into());
+    send(&cluster, &format!("POST sys/policies/acl/watcher {subscribe}"));
+    send(&cluster, r#"POST auth/token/roles/person {"allowed_entity_aliases":"ann","allowed_policies":"watcher"}"#);
+    let member = send(&cluster, r#"POST auth/token/create/person {"entity_alias":"ann"}"#)["auth"].take();
+    send(&cluster, "POST sys/namespaces/team {}");
+    send(&cluster, "POST team/sys/namespaces/app {}");
+    send(&cluster, &format!("POST team/sys/policies/acl/own {}", policy(rule("kv/*", "*"))));
+    let group = json!({ "policies": "own", "member_entity_ids": [member["entity_id"]] });
+    send(&cluster, &format!("POST team/identity/group {group}"));
+    let member = member["client_token"].as_str().expect("a token");
+    for (token, namespaces, change) in [
+        (member, "*", format!("POST team/sys/policies/acl/own {}", policy(rule("other/*", "*")))),
+        (&cluster.root, "team/*", "DELETE team/sys/namespaces/app".into()),
+        (member, "*", "POST sys/namespaces/api-lock/lock/team {}".into()),
+    ] {
+        let mut subscriber = Subscriber::open(cluster.active().api, token, &format!("*?namespaces={namespaces}"));
+        send(&cluster, &change);
+        assert!(subscriber.next()["errors"].is_array(), "{change}");
     }
 }
 

@@ -20,10 +20,10 @@ fn the_commands_refuse_to_lift_a_deny_and_count_the_grants_that_end() {
     (0..21).for_each(|number| write_rule(&cluster, &format!("app-{number}"), "kv/app/*", "read"));
     write_rule(&cluster, "prod", "kv/prod/*", "deny");
     write_rule(&cluster, "unrelated", "kv2/*", "deny");
-    assert_contains_all(&cluster.run_own_cli(2, "kv enable-versioning kv").1, &["would lift", "kv/data/prod/*"]);
-    assert_contains_all(&cluster.run_own_cli(2, "secrets move kv far").1, &["would lift", "far/prod/*"]);
+    assert_contains_all(&cluster.run_own_cli(0, "kv enable-versioning kv").1, &["would lift", "kv/data/prod/*"]);
+    assert_contains_all(&cluster.run_own_cli(0, "secrets move kv far").1, &["would lift", "far/prod/*"]);
     write_rule(&cluster, "prod", "sys/mounts/kv", "deny");
-    assert_contains_all(&cluster.run_own_cli(2, "secrets move kv far").1, &["would lift", "sys/mounts/far"]);
+    assert_contains_all(&cluster.run_own_cli(0, "secrets move kv far").1, &["would lift", "sys/mounts/far"]);
     cluster.active().http("DELETE", "sys/policies/acl/prod", &cluster.root, &Value::Null).ok();
     assert_contains_all(&cluster.run_own_cli(0, "secrets move kv far").1, &["app-1", "out 1 more"]);
 }

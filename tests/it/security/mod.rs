@@ -98,7 +98,8 @@ fn properties(document: &Value, schema: &Value) -> Vec<String> {
 /// Whether the operation would end the test: the node seals itself or leaves the cluster, or the caller loses its
 /// token.
 fn ends_the_run(endpoint: &Endpoint) -> bool {
-    // An answer of `sys/monitor` never ends.
-    ["sys/seal", "sys/step-down", "auth/token/revoke-self", "sys/storage/raft/remove-peer", "sys/monitor"]
-        .contains(&endpoint.path.as_str())
+    let never_ends = endpoint.path == "sys/monitor" || endpoint.path.starts_with("sys/events/subscribe/");
+    never_ends
+        || ["sys/seal", "sys/step-down", "auth/token/revoke-self", "sys/storage/raft/remove-peer"]
+            .contains(&endpoint.path.as_str())
 }

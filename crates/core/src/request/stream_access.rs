@@ -1,5 +1,6 @@
 //! Checks the access of a streamed response again while it is sent. The answers are as new as this node's state.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::Core;
@@ -40,6 +41,15 @@ impl Core {
         let (mut txn, id) = (self.state.begin_in(unsealed, caller.namespace()), Secret::clone(&caller.id));
         let caller = self.access.authenticate_token(unsealed, &mut txn, request, id, true).await?;
         Ok((caller.ok_or_else(Error::denied)?, self.unlocked_namespace(unsealed, request).await?))
+    }
+
+    /// Returns the rules of a caller in each namespace below its own where a group gives it policies, by their paths.
+    pub async fn lower_rules(&self, unsealed: &UnsealedKeys, caller: &Caller) -> Result<BTreeMap<String, Arc<Acl>>> {
+        let mut rules = BTreeMap::new();
+        for (namespace, _) in self.lower_policies(unsealed, caller.namespace(), &caller.identity).await?.by_namespace {
+            rules.insert(namespace.path().to_string(), self.rules_of(unsealed, caller, &namespace).await?);
+        }
+        Ok(rules)
     }
 
     /// Returns the rules of a caller for its requests in a namespace.

@@ -23,7 +23,7 @@ pub fn compare(before: Option<&[u8]>, after: Option<&[u8]>) -> Result<Vec<Change
     let decode = |record: Option<&[u8]>| record.map(|bytes| codec::decode_at::<Metadata>(METADATA, bytes)).transpose();
     let (before, after) = (decode(before)?, decode(after)?);
     let Some(now) = after.as_ref().or(before.as_ref()).map(|record| record.updated) else { return Ok(Vec::new()) };
-    let is_gone = after.is_none();
+    let (is_new, is_gone) = (before.is_none(), after.is_none());
     let [before, after] = [before, after].map(|record| record.unwrap_or_else(|| Metadata::new(now)));
     let numbers = [("current_version", after.current.to_string()), ("oldest_version", after.oldest.to_string())];
     let change = |operation, endpoint| Change { operation, endpoint, details: numbers.to_vec() };
@@ -52,7 +52,7 @@ pub fn compare(before: Option<&[u8]>, after: Option<&[u8]>) -> Result<Vec<Change
     }
     if is_gone {
         changes.push(change("metadata-delete", "metadata"));
-    } else if settings(&before) != settings(&after) {
+    } else if settings(&before) != settings(&after) || is_new && after.versions.is_empty() {
         changes.push(change("metadata-write", "metadata"));
     }
     if plain_read(&before) != plain_read(&after) {

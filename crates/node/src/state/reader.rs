@@ -45,6 +45,13 @@ impl<'a> NamespaceReader<'a> {
         Ok(self.local_keys(self.state_for(&from)?.keys(&from, &to, limit).await?))
     }
 
+    /// Returns for each key whether it has a record. The keys are of one kind.
+    pub async fn have_keys(self, keys: impl Iterator<Item = Bytes>) -> Result<Vec<bool>> {
+        let keys = Vec::from_iter(keys.map(|key| self.namespace.into_stored_key(key)));
+        let Some(first) = keys.first() else { return Ok(Vec::new()) };
+        Ok(self.state_for(first)?.have_keys(keys).await?)
+    }
+
     pub async fn all_keys(self, prefix: &[u8]) -> Result<Vec<Bytes>> {
         let prefix = self.namespace.stored_key(prefix);
         Ok(self.local_keys(self.state_for(&prefix)?.all_keys(&prefix).await?))

@@ -242,7 +242,9 @@ mod tests {
 
         revoke_in_background(&mut txn, &SALT, &CHILD, &renewed, true);
         store.commit(txn).await;
-        assert_eq!(store.keys().await, [keys::token(&PARENT), keys::accessor(&SALT.hash("p"))]);
+        let left = store.keys().await;
+        assert_eq!(left[..2], [keys::token(&PARENT), keys::accessor(&SALT.hash("p"))]);
+        assert!(matches!(&left[2..], [by_path] if by_path.ends_with(&PARENT)), "{left:?}");
     }
 
     #[tokio::test]

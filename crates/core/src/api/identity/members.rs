@@ -32,8 +32,8 @@ pub(super) async fn list(core: &Core, context: &EndpointContext<'_>, group: &str
 async fn select_existing(core: &Core, context: &EndpointContext<'_>, ids: Vec<&String>) -> Result<BTreeSet<String>> {
     let mut existing = BTreeSet::new();
     for page in ids.chunks(core.runtime.limits.scan_page) {
-        let keys = page.iter().map(|id| context.namespace().into_stored_key(store::entity_key(id)));
-        let found = core.raft.state().have_keys(keys.collect()).await?;
+        let found =
+            core.state.reader(context.namespace()).have_keys(page.iter().map(|id| store::entity_key(id))).await?;
         existing.extend(page.iter().zip(found).filter(|(_, exists)| *exists).map(|(id, _)| id.to_string()));
     }
     Ok(existing)
