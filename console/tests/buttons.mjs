@@ -38,9 +38,9 @@ async function enter(page, token) {
   const [pending, answers] = [new Set(), []];
   page.on("request", (request) => pending.add(request));
   page.on("requestfailed", (request) => pending.delete(request));
-  page.on("requestfinished", async (request) => {
-    const [path, response] = [new URL(request.url()).pathname.slice(4), await request.response().catch(() => {})];
-    answers.push({ method: request.method(), path, status: response?.status() });
+  page.on("response", (response) => {
+    const request = response.request();
+    answers.push({ method: request.method(), path: new URL(request.url()).pathname.slice(4), status: response.status() });
     pending.delete(request);
   });
   await page.goto(`${CONSOLE}#/tools/`);
@@ -52,7 +52,10 @@ async function enter(page, token) {
       () => new Promise((done) => requestAnimationFrame(() => setTimeout(() => requestAnimationFrame(done)))),
     );
   const settle = async () => {
-    for (let seen = -1; seen !== answers.length || pending.size; await frames()) seen = answers.length;
+    for (let [seen, deadline] = [-1, Date.now() + Number(process.env.PATIENCE ?? 90_000)]; seen !== answers.length || pending.size; await frames()) {
+      assert(Date.now() < deadline, `${page.url()} does not come to rest: ${[...pending].map((it) => it.url())}`);
+      seen = answers.length;
+    }
   };
   const agree = async () => {
     const dialog = page.getByRole("dialog");
@@ -82,6 +85,7 @@ async function findPages({ page, visit }) {
   const pages = new Map([["", "#/secrets/"]]);
   for (const hash of pages.values()) {
     await visit(hash);
+    if (process.env.TRACE) console.log(hash);
     for (const link of await page
       .locator("a[href^='#/']")
       .evaluateAll((all) => all.map((it) => it.getAttribute("href")))) {

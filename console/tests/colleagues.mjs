@@ -64,9 +64,11 @@ await runCases({
   async "both pairs of metadata stay"(page) {
     await put("tagged", { a: "b" });
     await open(page, "secrets/secret/tagged?tab=metadata");
-    await field(page, "Custom metadata").fill("mine=1");
+    await field(page, "Custom metadata").fill("mine: 1");
     await api("POST", "secret/metadata/tagged", { custom_metadata: { theirs: "2" } });
     await submit(page, "Save");
+    await text(page, "write each line as name=value");
+    await submit(page, "Save", { "Custom metadata": "mine=1" });
     await text(page, "Not saved");
     await submit(page, "Save");
     await text(page, /^Saved\.$/);

@@ -2,14 +2,17 @@
 //! round.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
+use super::descendants::Descendants;
 use super::template::{self, Variables};
 use super::{AgentContext, TaskResult};
+use holdfast_base::runtime::Disk;
 use holdfast_base::runtime::child::Child;
 use holdfast_config::agent::{AgentConfig, Exec};
 
@@ -33,12 +36,21 @@ pub(super) const ALL_SIGNALS: [Passed; 7] = [
 pub(super) struct Signals(Vec<(Signal, Passed)>);
 
 impl Signals {
-    pub fn listen(passed: &[Passed]) -> Result<Signals, String> {
-        let listeners = passed.iter().map(|passed| Ok((signal(passed.0)?, *passed))).collect::<io::Result<_>>();
+    /// A signal that this process ignores, as under `nohup`, stays ignored for the program.
+    pub async fn listen(disk: &Disk, passed: &[Passed]) -> Result<Signals, String> {
+        let status = disk.read(Path::new("/proc/self/status")).await.unwrap_or_default();
+        let status = String::from_utf8_lossy(&status);
+        let ignored =
+            status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+        let heard = passed.iter().filter(|(kind, _)| ignored.unwrap_or(0) >> (kind.as_raw_value() - 1) & 1 == 0);
+        let listeners = heard.map(|passed| Ok((signal(passed.0)?, *passed))).collect::<io::Result<_>>();
         listeners.map(Signals).map_err(|error| format!("cannot listen for signals: {error}"))
     }
 
     async fn next(&mut self) -> Passed {
+        if self.0.is_empty() {
+            return std::future::pending().await;
+        }
         let waits = self.0.iter_mut().map(|(signal, passed)| Box::pin(async { (signal.recv().await, *passed).1 }));
         futures_util::future::select_all(waits).await.0
     }
@@ -69,7 +81,7 @@ pub async fn run(shared: AgentContext, config: Arc<AgentConfig>) -> TaskResult {
     let (sender, variables) = watch::channel(None);
     let (stop_signal, restarts) = (&exec.restart_stop_signal, exec.restart_on_secret_changes);
     let program = Program { words: command_words(&exec), inherits: &|_| true, stop_signal, restarts };
-    let mut signals = Signals::listen(&ALL_SIGNALS[..4])?;
+    let mut signals = Signals::listen(&shared.runtime.disk, &ALL_SIGNALS[..4]).await?;
     tokio::select! {
         biased;
         ended = supervise(&shared, &program, &mut signals, variables) => {
@@ -107,7 +119,7 @@ pub(super) async fn supervise(
     signals: &mut Signals,
     mut variables: watch::Receiver<Variables>,
 ) -> io::Result<()> {
-    let (stop, name) = (&shared.stop, &program.words[0]);
+    let (stop, disk, name) = (&shared.stop, &shared.runtime.disk, &program.words[0]);
     loop {
         tokio::select! {
             biased;
@@ -121,13 +133,14 @@ pub(super) async fn supervise(
         let known = variables.borrow_and_update().clone().unwrap_or_default();
         let mut child = Child::start(&program.words, program.inherits, &known, false)?;
         tracing::info!("started {name:?}");
-        let mut restarts = program.restarts;
+        let (mut restarts, mut descendants) = (program.restarts, Descendants::default());
         loop {
             tokio::select! {
                 biased;
                 code = child.wait() => {
                     let code = code?;
                     tracing::info!("{name:?} ended with code {code}");
+                    descendants.end(disk, PATIENCE).await;
                     stop.trigger(code);
                     return Ok(());
                 }
@@ -137,14 +150,20 @@ pub(super) async fn supervise(
                     break;
                 }
                 (_, signal) = signals.next() => {
-                    restarts &= signal != "SIGTERM";
+                    if ALL_SIGNALS[4..].iter().any(|passed| passed.1 == signal) {
+                        restarts = false;
+                        descendants.add_present(disk).await;
+                    }
                     if !(matches!(signal, "SIGINT" | "SIGQUIT") && is_in_foreground()) {
                         let _ = child.signal(signal);
                     }
                 }
             }
         }
+        descendants.add_present(disk).await;
+        let began = tokio::time::Instant::now();
         terminate(&mut child, program.stop_signal).await;
+        descendants.end(disk, PATIENCE.saturating_sub(began.elapsed())).await;
     }
 }
 

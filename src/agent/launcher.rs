@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use serde_json::{Value, json};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::auto_auth::{self, TokenChannels};
@@ -30,30 +30,34 @@ const REVOCATION_TIME: Duration = Duration::from_secs(15);
 /// The program gets these variables of its caller only if they are allowed.
 const CREDENTIALS: [&str; 2] = ["TOKEN", "SECRET_ID"];
 
-pub struct Launch {
+const TOKEN: &str = "VAULT_TOKEN";
+
+pub struct Launch<'a> {
     /// Each path with the prefix of its variables. Later ones win.
     pub paths: Vec<(String, String)>,
     pub command: Vec<String>,
     pub allowed: Vec<String>,
     /// Whether the program restarts after a change.
     pub watches: bool,
-    pub token: TokenSource,
+    pub token: TokenSource<'a>,
 }
 
-pub enum TokenSource {
+pub enum TokenSource<'a> {
     /// The caller's token, which outlives the program.
     Given(Secret),
-    /// The token of a login for this program.
-    Own(Secret),
+    /// The token of a login for this program, and that login, if it needs no person.
+    Own(Secret, Option<LogIn<'a>>),
     AutoAuth(Box<AgentConfig>),
 }
+
+pub type LogIn<'a> = Box<dyn Fn() -> LocalBoxFuture<'a, Result<Secret, String>> + 'a>;
 
 /// Returns the exit code of the program.
 ///
 /// # Errors
 /// If the program was not started.
-pub async fn launch(client: Client, environment: BTreeMap<String, String>, launch: Launch) -> Result<u8, String> {
-    let mut signals = Signals::listen(&exec::ALL_SIGNALS)?;
+pub async fn launch(client: Client, environment: BTreeMap<String, String>, launch: Launch<'_>) -> Result<u8, String> {
+    let mut signals = Signals::listen(&client.runtime().disk, &exec::ALL_SIGNALS).await?;
     let (tokens, known) = watch::channel(None);
     let shared = AgentContext::new(client, environment, known, watch::channel(0).1, StopSignal::default());
     let channels = Arc::new(TokenChannels { tokens, sinks: watch::channel(None).0 });
@@ -69,14 +73,15 @@ pub async fn launch(client: Client, environment: BTreeMap<String, String>, launc
         stop_signal: "SIGTERM",
         restarts: launch.watches,
     };
+    let needs_token = Notify::new();
     let ended = tokio::select! {
         biased;
         ended = exec::supervise(&shared, &program, &mut signals, variables) => ended.map_err(|error| {
             shared.stop.trigger(if error.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 });
             format!("cannot start {:?}: {error}", launch.command[0])
         }),
-        Err(error) = provide_token(&shared, &launch, &channels) => Err(error),
-        Err(error) = follow(&shared, &launch, &mut sources, &sender) => Err(error),
+        Err(error) = provide_token(&shared, &launch, &channels, &needs_token) => Err(error),
+        Err(error) = follow(&shared, &launch, &mut sources, &sender, &needs_token) => Err(error),
     };
     let login = shared.tokens.borrow().clone();
     if let Some(login) = login
@@ -92,22 +97,42 @@ pub async fn launch(client: Client, environment: BTreeMap<String, String>, launc
     Ok(shared.stop.wait().await)
 }
 
-async fn provide_token(shared: &AgentContext, launch: &Launch, channels: &Arc<TokenChannels>) -> TaskResult {
-    match &launch.token {
+/// A token is renewed only once it `is_needed` after the start, because each request may cost one of its uses.
+async fn provide_token(
+    shared: &AgentContext,
+    launch: &Launch<'_>,
+    channels: &Arc<TokenChannels>,
+    is_needed: &Notify,
+) -> TaskResult {
+    let (token, log_in) = match &launch.token {
         TokenSource::AutoAuth(config) => {
             let Some(stanza) = &config.auto_auth else { return Err("the configuration has no auto_auth".into()) };
-            auto_auth::run(
-                auto_auth::at_login(shared, &stanza.method),
-                Arc::new((**config).clone()),
-                Arc::clone(channels),
-                None,
-            )
-            .await
+            let at_login = auto_auth::at_login(shared, &stanza.method);
+            return auto_auth::run(at_login, Arc::new((**config).clone()), Arc::clone(channels), None).await;
         }
-        TokenSource::Given(token) | TokenSource::Own(token) => {
-            channels.tokens.send_replace(Some(Login { token: token.clone(), accessor: String::new(), number: 1 }));
-            Ok(())
+        TokenSource::Given(token) => (token, None),
+        TokenSource::Own(token, log_in) => (token, log_in.as_ref().filter(|_| launch.watches)),
+    };
+    let mut login = Login { token: token.clone(), accessor: String::new(), number: 1 };
+    channels.tokens.send_replace(Some(login.clone()));
+    is_needed.notified().await;
+    loop {
+        let reason = auto_auth::keep_token(shared, &login.token).await;
+        let Some(log_in) = log_in else {
+            tracing::warn!("cannot keep the token, whose leases end with it: {reason}");
+            return Ok(());
+        };
+        for failures in 0.. {
+            tokio::time::sleep(backoff(shared, failures)).await;
+            match log_in().await {
+                Ok(token) => {
+                    login = Login { token, number: login.number + 1, ..login };
+                    break;
+                }
+                Err(error) => tracing::warn!("could not replace the token ({reason}), will retry: {error}"),
+            }
         }
+        channels.tokens.send_replace(Some(login.clone()));
     }
 }
 
@@ -121,6 +146,8 @@ struct Source {
     path: String,
     variables: BTreeMap<String, String>,
     lease: Option<String>,
+    /// The program may use it until its restart. Earlier ones have ended.
+    former_lease: Option<String>,
     is_kv: bool,
     next: RefreshAction,
     /// Time of the next action, by the boot clock.
@@ -135,6 +162,7 @@ impl Source {
             path: path.into(),
             variables: BTreeMap::new(),
             lease: None,
+            former_lease: None,
             is_kv: false,
             next: RefreshAction::Fetch,
             due: Duration::ZERO,
@@ -142,14 +170,19 @@ impl Source {
         }
     }
 
-    async fn refresh(&mut self, client: &Client, launch: &Launch) -> Result<(), FetchError> {
+    async fn refresh(&mut self, client: &Client, launch: &Launch<'_>) -> Result<(), FetchError> {
         let (clock, times) = (&client.runtime().clock, RefreshSettings::of(&TemplateConfig::default()));
         let after;
         if let RefreshAction::Renew(lease, length) = &self.next {
             (self.next, after) = fetch::renew(client, lease, *length, times).await?;
         } else {
-            let (secret, is_versioned) = fetch::read_secret(client, &self.path).await?;
-            self.lease = Some(secret.lease_id.clone()).filter(|id| !id.is_empty());
+            // Unlike in a template, the path is that of `kv put`.
+            let mount = fetch::kv2_mount(client, &self.path).await?;
+            let versioned = mount.and_then(|mount| Some(format!("{mount}data/{}", self.path.strip_prefix(&mount)?)));
+            let (is_versioned, path) = (versioned.is_some(), versioned.unwrap_or(self.path.clone()));
+            let secret = fetch::read_existing(client, ApiRequest::get(path)).await?;
+            let lease = Some(secret.lease_id.clone()).filter(|id| !id.is_empty());
+            self.former_lease = std::mem::replace(&mut self.lease, lease);
             self.is_kv = secret.mount_type == "kv";
             let data = if is_versioned { secret.get("data").and_then(Value::as_object) } else { secret.data.as_ref() };
             let data = data.ok_or_else(|| "the answer has no keys".to_string())?;
@@ -161,7 +194,7 @@ impl Source {
     }
 
     /// Does the action that is due after the start.
-    async fn keep(&mut self, shared: &AgentContext, client: &Client, launch: &Launch) {
+    async fn keep(&mut self, shared: &AgentContext, client: &Client, launch: &Launch<'_>) {
         let (path, now) = (self.path.clone(), shared.runtime.clock.boot());
         if self.next == RefreshAction::Fetch && !launch.watches {
             if self.lease.is_some() {
@@ -186,9 +219,10 @@ impl Source {
 /// Sends the variables, renews their leases, and with `-watch` sends them again after each change.
 async fn follow(
     shared: &AgentContext,
-    launch: &Launch,
+    launch: &Launch<'_>,
     sources: &mut [Source],
     sender: &watch::Sender<Variables>,
+    needs_token: &Notify,
 ) -> TaskResult {
     let Some(mut login) = shared.token().await else { return Ok(()) };
     let mut client = client_of(shared, &login);
@@ -197,9 +231,9 @@ async fn follow(
         result.map_err(|error| format!("{}: {}", source.path, error.reason))?;
     }
     let mut tasks = JoinSet::new();
-    let needs_token = launch.watches || sources.iter().any(|source| source.lease.is_some());
-    if needs_token && !matches!(launch.token, TokenSource::AutoAuth(_)) {
-        tasks.spawn(auto_auth::keep_token(shared.clone(), login.token.clone()));
+    let passes_token = launch.allowed.iter().any(|name| name == TOKEN);
+    if launch.watches || passes_token || sources.iter().any(|source| source.lease.is_some()) {
+        needs_token.notify_one();
     }
     let (changes, mut notices) = mpsc::channel(events::WAITING_MAX);
     if launch.watches {
@@ -209,7 +243,10 @@ async fn follow(
     let (clock, mut tokens) = (&shared.runtime.clock, shared.tokens.clone());
     let namespace = client.config().namespace.clone().unwrap_or_default();
     loop {
-        let all = Some(Arc::new(sources.iter().flat_map(|source| source.variables.clone()).collect()));
+        let token = passes_token.then(|| (TOKEN.to_string(), login.token.danger_expose_text().to_string()));
+        let all = Some(Arc::new(
+            token.into_iter().chain(sources.iter().flat_map(|source| source.variables.clone())).collect(),
+        ));
         sender.send_if_modified(|known| *known != all && std::mem::replace(known, all.clone()) != all);
         let due = sources.iter().map(|source| source.due).min().unwrap_or(Duration::MAX);
         tokio::select! {
@@ -241,7 +278,7 @@ async fn follow(
 }
 
 /// Ends the leases, and a token that only the program had.
-async fn revoke(client: &Client, launch: &Launch, sources: &[Source]) {
+async fn revoke(client: &Client, launch: &Launch<'_>, sources: &[Source]) {
     let revoke_lease = async |lease: &String| {
         // A policy may allow either form. The first one can be limited to a role.
         let narrow = client.send(ApiRequest::put(format!("sys/leases/revoke/{lease}"), json!({}))).await;
@@ -253,12 +290,14 @@ async fn revoke(client: &Client, launch: &Launch, sources: &[Source]) {
         };
         answer.err().map(|error| (lease.clone(), FetchError::from(error).reason))
     };
-    let left = join_all(sources.iter().filter_map(|source| source.lease.as_ref()).map(revoke_lease)).await;
+    let left =
+        join_all(sources.iter().flat_map(|source| source.lease.iter().chain(&source.former_lease)).map(revoke_lease))
+            .await;
     let is_own = match &launch.token {
         TokenSource::AutoAuth(config) => {
             config.auto_auth.as_ref().is_some_and(|auth| !matches!(auth.method.kind, MethodKind::TokenFile { .. }))
         }
-        other => matches!(other, TokenSource::Own(_)),
+        other => matches!(other, TokenSource::Own(..)),
     };
     // The leases of a token end with it.
     if is_own && client.send(ApiRequest::put("auth/token/revoke-self", json!({}))).await.is_ok() {

@@ -6,6 +6,7 @@
 //! [`AgentContext`] and the configuration and returns a [`TaskResult`]. It reaches the server only through [`AgentContext::client`].
 
 mod auto_auth;
+mod descendants;
 mod events;
 mod exec;
 pub mod files;

@@ -122,7 +122,11 @@ async fn parse_with_format(
             }
             _ => value.strip_prefix('\\').filter(|rest| rest.starts_with('@')).unwrap_or(value).to_string(),
         };
-        add_field(&mut data, key, value);
+        match format {
+            FileFormat::Json => add_field(&mut data, key, value),
+            // A variable has one value.
+            FileFormat::Env => drop(data.insert(key.into(), value.into())),
+        }
     }
     Ok(data)
 }

@@ -26,9 +26,11 @@ pub enum Format {
     Raw,
     /// Lines of a `.env` file; only for `kv get`.
     Env,
+    /// Only for commands that print rows.
+    Csv,
 }
 
-pub const ONLY_KV_GET: &str = "Only \"kv get\" supports the -format=env option.";
+pub const SPECIAL_FORMATS: &str = "Only \"kv get\" supports -format=env, and only \"audit query\" -format=csv.";
 
 impl Format {
     pub fn parse(name: &str) -> Result<Format, Failure> {
@@ -39,8 +41,9 @@ impl Format {
             "pretty" => Ok(Format::Pretty),
             "raw" => Ok(Format::Raw),
             "env" => Ok(Format::Env),
+            "csv" => Ok(Format::Csv),
             _ => {
-                let names = ["table", "json", "yaml", "pretty", "raw", "env"];
+                let names = ["table", "json", "yaml", "pretty", "raw", "env", "csv"];
                 Err(Failure::local(suggest::add_suggestion(
                     format!("Invalid output format: {name}"),
                     name,
@@ -57,6 +60,18 @@ pub fn print_line(text: &str) {
     let stdout = std::io::stdout();
     let text = if stdout.is_terminal() { strip_control_chars(text) } else { text.into() };
     let _ = writeln!(stdout.lock(), "{text}");
+}
+
+/// Prints the content of a file. A file that is cut short, as on a full disk, is a failure.
+pub fn print_file(text: &str) -> Outcome {
+    let mut stdout = std::io::stdout().lock();
+    let text = if stdout.is_terminal() { strip_control_chars(text) } else { text.into() };
+    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
+        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
+            Err(Failure::local(format!("Error writing the output: {error}")))
+        }
+        _ => Ok(0),
+    }
 }
 
 /// Prints to standard output without a newline.
@@ -145,6 +160,38 @@ pub fn print_field(context: &Context, value: Option<Value>, name: &str, what: &s
     Ok(0)
 }
 
+/// Prints rows as a table, as CSV, or as a list of objects.
+pub fn print_rows(context: &Context, header: &[String], rows: Vec<Vec<Value>>) -> Outcome {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
+    match context.format {
+        Format::Table => {
+            let header = Vec::from_iter(header.iter().map(String::as_str));
+            print_line(&table::format_table(
+                &header,
+                &Vec::from_iter(rows.iter().map(|row| row.iter().map(text).collect())),
+            ));
+        }
+        Format::Csv => {
+            // A spreadsheet would run a cell with such a start as a formula.
+            let guard = |text: String| {
+                if text.starts_with(['=', '+', '-', '@', '\t', '\r']) { format!("'{text}") } else { text }
+            };
+            let mut writer = csv::Writer::from_writer(Vec::new());
+            let lines =
+                [header.to_vec()].into_iter().chain(rows.iter().map(|row| row.iter().map(text).map(guard).collect()));
+            let written =
+                lines.into_iter().try_for_each(|line| writer.write_record(line)).ok().and(writer.into_inner().ok());
+            let written = written.ok_or_else(|| Failure::local("could not format the rows as CSV"))?;
+            return print_file(&String::from_utf8_lossy(&written));
+        }
+        _ => {
+            let objects = rows.into_iter().map(|row| Value::from_iter(header.iter().cloned().zip(row)));
+            return print_structured(context, &Vec::from_iter(objects));
+        }
+    }
+    Ok(0)
+}
+
 /// Prints as JSON or YAML.
 pub fn print_structured(context: &Context, data: &impl Serialize) -> Outcome {
     match context.format {
@@ -155,7 +202,7 @@ pub fn print_structured(context: &Context, data: &impl Serialize) -> Outcome {
         }
         Format::Pretty => Err(Failure::local("Could not parse output: cannot use the pretty formatter for this type")),
         Format::Raw => Err(Failure::local("This command does not support the -format=raw option.")),
-        Format::Env => Err(Failure::local(ONLY_KV_GET)),
+        Format::Env | Format::Csv => Err(Failure::local(SPECIAL_FORMATS)),
         Format::Json | Format::Table => {
             print_line(&format_json(data));
             Ok(0)

@@ -35,6 +35,7 @@ from rows import Row, fetch_document, mount_origins, shared_rows, unmounted_type
 from runner import Recording, Runner
 from samples import MOUNTS, Sample, matches, parse_steps, reason_to_omit, samples_of, select_scope
 from servers import Server, isolate_network
+from speed import compare_speed
 from subjects import read_subjects
 
 
@@ -53,6 +54,8 @@ def parse_arguments() -> argparse.Namespace:
     mode.add_argument("--blanks", action="store_true", help="only overwrite each stored field with blank values")
     mode.add_argument("--grants", type=int, metavar="COUNT", help="only use the roles of subjects/, with this many random cases for each")
     mode.add_argument("--agents", action="store_true", help="only compare what both agents make of a generated file")
+    mode.add_argument("--speed", type=int, metavar="COUNT", help="only time the samples, among this many other records and ten times that")
+    parser.add_argument("--openbao", type=program, metavar="PROGRAM", help="the second peer of --speed")
     parser.add_argument("--cells", type=float, default=1, metavar="SHARE", help="with --grants: the share of the listed cases (default: 1)")
     parser.add_argument("--show", action="store_true", help="print all answers")
     parser.add_argument("--excuses", action="store_true", help="print each excuse with the differences that it covers")
@@ -134,6 +137,7 @@ class Driver:
         steps = parse_steps(tomllib.loads((FOLDER / "probe.toml").read_text())["steps"])
         recordings = []
         for server in (vault, own):
+            server.gauge_period = "2s"
             server.start(with_raft=True)
             server.enable_audit()
             recordings.append(Runner(server, vault, {}, {}).run_steps(steps, {}))
@@ -193,6 +197,25 @@ def compare_subjects(arguments: argparse.Namespace, rows: dict[str, Row], runner
     return report.finish([rows[subject.row] for subject in subjects])
 
 
+def time_samples(arguments: argparse.Namespace, servers: dict[str, Server], keys: dict[str, str], signer: material.JwtSigner) -> None:
+    vault = servers["Vault"]
+    for name, server in servers.items():
+        # OpenBao takes audit devices from its API only with this setting.
+        server.settings = "unsafe_allow_api_audit_creation = true" if name == "OpenBao" else ""
+        server.start(with_raft=True)
+        server.enable_audit()
+    mounts = {path: mount["body"] for path, mount in MOUNTS.items() if "body" in mount and mount.get("in_vault", True)}
+    documents = fetch_document(vault, mounts), fetch_document(servers["Holdfast"], mounts)
+    rows = shared_rows(*documents)
+    sampled = [row for row in rows.values() if not all(reason_to_omit(row, name) for name in row.fields)]
+    found = [*read_cases(*documents, rows), *(Case(row, sample, {}) for row in sampled for sample in samples_of(row))]
+    mount_origins(vault)
+    for server in servers.values():
+        server.set_open_paths(documents[0])
+    runners = {name: Runner(server, vault, keys, functions.by_name(signer)) for name, server in servers.items()}
+    compare_speed([case for case in found if matches(case.row.path, arguments.rows)], runners, arguments.speed, arguments.seed)
+
+
 def main() -> bool:
     arguments = parse_arguments()
     isolate_network()
@@ -209,6 +232,10 @@ def main() -> bool:
         for server in servers:
             stack.callback(server.stop)
         vault, control, own, *probed = servers
+        if arguments.speed:
+            control.program = arguments.openbao or sys.exit("--speed needs --openbao.")
+            time_samples(arguments, {"Vault": vault, "OpenBao": control, "Holdfast": own}, keys, signer)
+            return True
         if arguments.grants is not None:
             vault.variables = own.variables = clouds.start(keys, Path(folder))
         own.start()

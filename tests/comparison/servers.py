@@ -49,11 +49,15 @@ class Server:
         self.url = f"http://127.0.0.1:{port}"
         self.process: subprocess.Popen[bytes] | None = None
         self.variables: dict[str, str] = {}
+        # Further lines of the configuration.
+        self.settings = ""
+        self.gauge_period = "10m"
         self.root_token = self.unseal_key = ""
         self.namespace = self.forbidden_word = ""
         # The requests whose answers had the forbidden word.
         self.leaks: list[str] = []
         self.last_headers = http.client.HTTPMessage()
+        self.last_seconds = 0.0
         self.open_paths = re.compile(LOGIN)
         self.audit_log: BinaryIO | None = None
         folder.mkdir()
@@ -99,8 +103,9 @@ class Server:
             cluster_addr = "https://127.0.0.1:{self.port + 1}"
             telemetry {{
               disable_hostname = true
-              usage_gauge_period = "{"2s" if with_raft else "10m"}"
+              usage_gauge_period = "{self.gauge_period}"
             }}
+            {self.settings}
             listener "tcp" {{
               address = "127.0.0.1:{self.port}"
               tls_disable = true
@@ -153,7 +158,7 @@ class Server:
         while (answer := self.send("GET", path))[0] != 200 or not condition(answer[1]):
             if time.monotonic() > deadline or not self.process or self.process.poll() is not None:
                 raise RuntimeError(f"{self.program} does not answer {path}:\n{self.log()}")
-            time.sleep(0.1)
+            time.sleep(0.01)
         return answer[1]
 
     def download(self, path: str) -> bytes:
@@ -184,9 +189,16 @@ class Server:
             # The server has closed the idle connection.
             connection.close()
         try:
+            began = time.perf_counter()
             connection.request(method, f"/v1/{path}", None if body is None else json.dumps(body).encode(), headers)
+            # The time leaves out this client's parser of headers, which would narrow each ratio.
+            if connection is self.plain:
+                select.select([connection.sock], [], [], TIMEOUT_SECONDS)
+            answered = time.perf_counter()
             response = connection.getresponse()
+            parsed = time.perf_counter() if connection is self.plain else answered
             content, self.last_headers = response.read(), response.headers
+            self.last_seconds = answered - began + time.perf_counter() - parsed
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             return 0, {"errors": [repr(error)]}

@@ -4,7 +4,7 @@ useradd --create-home reader
 vault() {
     runuser -u reader -- vault "$@" || return
     # The first part of the page has a development server, on the port that the service takes in the second part.
-    [ "$*" != "kv get secret/hello" ] || {
+    [ "$1" != run ] || {
         pkill -u reader
         until_ok eval '! pgrep -u reader'
     }

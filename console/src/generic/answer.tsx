@@ -27,7 +27,9 @@ const PICTURE_SIZE = 200;
 
 // Returns whether an answer has a secret that no read returns again.
 export function isShownOnce({ data, auth, wrap_info, lease_id }: Answer): boolean {
-  return Boolean(auth || wrap_info || lease_id || data?.private_key || data?.secret_id || data?.barcode);
+  return Boolean(
+    auth || wrap_info || lease_id || data?.private_key || data?.secret_id || data?.barcode || data?.acme_directory,
+  );
 }
 
 export function AnswerView({ answer, fields, isSecret }: { answer: Answer; fields: FieldSpec[]; isSecret?: boolean }) {

@@ -53,7 +53,10 @@ export function OperationForm(
   const [isEncoded, setEncoded] = useState(false);
   const [wrapTtl, setWrapTtl] = useState("");
   const [answer, setAnswer] = useState<Answer>();
-  const storedText = (field: FieldSpec) => toInput(field, stored?.[field.name]);
+  // The value that the user has seen of each edited field. A reload must not pass for the user's look at a change.
+  const [baselines, setBaselines] = useState<Data>({});
+  const seen = stored && { ...stored, ...baselines };
+  const storedText = (field: FieldSpec) => toInput(field, seen?.[field.name]);
   const text = (field: FieldSpec) => fixed[field.name] ?? edits[field.name] ?? storedText(field);
 
   // A stored empty value is not the default, and neither is a list that the user has emptied.
@@ -83,7 +86,8 @@ export function OperationForm(
   const readUnchanged = async (seen: Data) => {
     const newest = await props.reread?.();
     if (!newest) throw new Error("Not saved: the present values cannot be read.");
-    if (Object.keys(newest).length === 0 && Object.keys(seen).length > 0) {
+    if (Object.keys(newest).length === 0 && Object.values(seen).some((value) => value !== undefined)) {
+      setBaselines({});
       setEdits(Object.fromEntries(fields.map((field) => [field.name, text(field)])));
       throw new Error("Not saved: somebody else has deleted this meanwhile. Saving again creates it anew.");
     }
@@ -95,6 +99,7 @@ export function OperationForm(
       present,
     );
     setEdits({ ...Object.fromEntries(edited.map((field) => [field.name, text(field)])), ...conflict?.merged });
+    setBaselines(Object.fromEntries(edited.map(({ name }) => [name, present[name]])));
     if (conflict) throw new Error(conflict.message);
     return present;
   };
@@ -106,7 +111,7 @@ export function OperationForm(
     const values = Object.fromEntries(fields.map((field) => [field.name, entered(field)]));
     const path = fillPath(operation.path, values);
     const unknown = props.isNew ? await refuseExisting(path) : undefined;
-    let present = stored && (await readUnchanged(stored));
+    let present = seen && (await readUnchanged(seen));
     let body = requestFields(present);
     const missing = await findMissingPolicies(fields, body);
     const risks = [unknown, missing, ...findRisks(operation, body, present)].filter(Boolean).join(" ");
@@ -134,6 +139,7 @@ export function OperationForm(
     if (!stored) return result.data || result.auth || result.wrap_info ? undefined : "Done.";
     // The next save must not send these changes again.
     setEdits({});
+    setBaselines({});
     setSent({});
     const ignored = saved ? findIgnored(changed, body, stored, flatten(saved, fields)) : [];
     if (ignored.length === 0) return "Saved.";
@@ -151,6 +157,7 @@ export function OperationForm(
       note={stored && field.isSecret && !storedText(field) ? secretNote(operation, stored, field) : undefined}
       onChange={(value) => {
         setEdits((all) => ({ ...all, [field.name]: value }));
+        setBaselines((all) => ({ [field.name]: stored?.[field.name], ...all }));
         // A result such as "Valid: yes" is not about the new input.
         setAnswer((last) => (last && isShownOnce(last) ? last : undefined));
       }}

@@ -91,6 +91,11 @@ export function DeletionButton(props: {
   const asNewest = !isDeleted && props.isNewest && permissions.allows("delete", apiPath(at, "data"));
   if (!byNumber && !asNewest) return null;
   const change = async () => {
+    const newest = !byNumber && (await readVersion(at).catch(() => undefined));
+    if (newest && newest.version !== version) {
+      await props.onChange();
+      throw new Error(`Not deleted: somebody else has saved version ${newest.version} meanwhile.`);
+    }
     await (byNumber ? call("POST", path, { versions: [version] }) : call("DELETE", apiPath(at, "data")));
     await props.onChange();
     // The server accepts a version that no longer exists. The user may not be allowed to check that.

@@ -266,10 +266,9 @@ impl Subscription {
     /// by their paths.
     async fn present_rules(&mut self, namespaces: Vec<Namespace>) -> Result<BTreeMap<String, Arc<Acl>>, Closure> {
         let core = &self.core;
-        plant!(
-            "events-not-rechecked",
-            return Ok(namespaces.iter().map(|it| (it.path().into(), Arc::clone(&self.rules))).collect())
-        );
+        plant!("events-not-rechecked", {
+            return Ok(namespaces.iter().map(|it| (it.path().into(), Arc::clone(&self.rules))).collect());
+        });
         let unsealed = core.node.require_unsealed().await.map_err(|_| Closure::Data)?;
         if core.raft.state().site().standing.turn != self.turn || !core.replication.is_serving() {
             return Err(Closure::Data);

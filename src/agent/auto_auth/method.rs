@@ -239,7 +239,11 @@ async fn unwrap_secret_id(
 
 /// Returns an existing token from a file, in the same form as the result of a login.
 async fn load_token_file(shared: &AgentContext, client: &Client, path: &Path) -> Result<LoginResult, String> {
-    let token = read_trimmed(shared, path).await?;
+    // `agent generate-config` names the file of the CLI, which a job with only the variable lacks.
+    let variable =
+        shared.environment.get("VAULT_TOKEN").filter(|token| !token.is_empty() && path.ends_with(".vault-token"));
+    let token =
+        read_trimmed(shared, path).await.or_else(|error| variable.map(|token| token.trim().into()).ok_or(error))?;
     look_up(client, &token)
         .await
         .map(LoginResult::Token)

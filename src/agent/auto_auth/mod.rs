@@ -51,14 +51,13 @@ pub(super) fn at_login(shared: &AgentContext, method: &Method) -> AgentContext {
     AgentContext { client: shared.client.with(|settings| settings.namespace = Some(namespace)), ..shared.clone() }
 }
 
-/// Renews a token that no login can replace.
-pub(super) async fn keep_token(shared: AgentContext, token: Secret) {
-    let reason = match method::look_up(&shared.client, &token).await {
-        Ok(auth) if keep_renewing(&shared, &auth).await == RenewalEnd::Refused => "the server refuses it".into(),
+/// Renews a token as long as possible. Returns the reason for the end.
+pub(super) async fn keep_token(shared: &AgentContext, token: &Secret) -> String {
+    match method::look_up(&shared.client, token).await {
+        Ok(auth) if keep_renewing(shared, &auth).await == RenewalEnd::Refused => "the server refuses it".into(),
         Ok(_) => "it expires soon".into(),
         Err(reason) => reason,
-    };
-    tracing::warn!("cannot keep the token, whose leases end with it: {reason}");
+    }
 }
 
 /// Logs in whenever a new token is needed, until the agent is stopped; with `exit_after_auth` only once. The `former`

@@ -123,6 +123,7 @@ impl Drop for Miss<'_> {
     }
 }
 
+#[expect(clippy::large_enum_variant, reason = "it is matched at once, and a box would cost each hit an allocation")]
 pub(super) enum Lookup<'a> {
     Hit(Response<ProxyBody>),
     Miss(Miss<'a>),

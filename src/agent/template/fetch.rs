@@ -75,7 +75,7 @@ pub async fn fetch(
 ) -> Result<FetchedData, FetchError> {
     let runtime = client.runtime();
     let secret = match query {
-        Query::Read(path) => read_secret(client, path).await?.0,
+        Query::Read(path) => read_secret(client, path).await?,
         Query::Write(path, arguments) => {
             // KV version 2 expects the pairs in a field of their own.
             let (to, body) = match kv2_mount(client, path).await? {
@@ -165,34 +165,37 @@ pub async fn renew(
     })
 }
 
-/// Returns the answer, and whether it is one of KV version 2.
-pub async fn read_secret(client: &Client, path: &str) -> Result<(ApiSecret, bool), FetchError> {
+async fn read_secret(client: &Client, path: &str) -> Result<ApiSecret, FetchError> {
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
-    let (resolved, is_versioned) = resolve_kv_path(client, path, "data").await?;
-    let mut request = ApiRequest::get(resolved);
+    let mut request = ApiRequest::get(resolve_kv_path(client, path, "data").await?);
     for (key, value) in encode::pairs(query) {
         request = request.query(key, value);
     }
+    read_existing(client, request).await
+}
+
+pub async fn read_existing(client: &Client, request: ApiRequest) -> Result<ApiSecret, FetchError> {
+    let path = request.path.clone();
     match client.send(request).await {
-        Ok(answer) => Ok((answer.secret().ok_or_else(|| format!("there is no secret at {path:?}"))?, is_versioned)),
+        Ok(answer) => answer.secret().ok_or_else(|| format!("there is no secret at {path:?}").into()),
         Err(error) if error.status() == Some(404) => Err(format!("there is no secret at {path:?}").into()),
         Err(error) => Err(error.into()),
     }
 }
 
 async fn list_secrets(client: &Client, path: &str) -> Result<Option<ApiSecret>, FetchError> {
-    let (path, _) = resolve_kv_path(client, path, "metadata").await?;
+    let path = resolve_kv_path(client, path, "metadata").await?;
     Ok(client.logical(ApiRequest::list(path)).await?)
 }
 
-/// Returns the API path for a path in a template, and whether it is one of KV version 2, with `part` after the mount.
-async fn resolve_kv_path(client: &Client, path: &str, part: &str) -> Result<(String, bool), FetchError> {
+/// Returns the API path for a path in a template: KV version 2 has `data` or `metadata` after the mount.
+async fn resolve_kv_path(client: &Client, path: &str, part: &str) -> Result<String, FetchError> {
     let mount = kv2_mount(client, path).await?;
-    Ok(mount.map_or_else(|| (path.to_string(), false), |mount| (kv2_path(&mount, path, part), true)))
+    Ok(mount.map_or_else(|| path.to_string(), |mount| kv2_path(&mount, path, part)))
 }
 
 /// Returns the mount of a path, if it is KV version 2.
-async fn kv2_mount(client: &Client, path: &str) -> Result<Option<String>, FetchError> {
+pub async fn kv2_mount(client: &Client, path: &str) -> Result<Option<String>, FetchError> {
     let mount = match client.logical(ApiRequest::get(format!("sys/internal/ui/mounts/{path}"))).await {
         Ok(Some(mount)) => mount,
         // If the token may not read the mount's version, the path is used as it is.

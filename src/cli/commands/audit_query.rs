@@ -1,19 +1,44 @@
 //! `audit query`: searches audit logs, also rotated and compressed ones.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use serde_json::Value;
 
+use super::audit_callers::Callers;
 use super::audit_files::{for_each_line, with_archives};
+use super::audit_summary::{Summary, outcome};
+use crate::cli::args::{list_entries, parse_duration};
 use crate::cli::context::{Context, normalize_namespace};
+use crate::cli::output::Format;
 use crate::cli::progress::{self, Progress};
 use crate::cli::{Failure, Outcome, output};
 use crate::client::ApiRequest;
 use holdfast_base::runtime::UnixTime;
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub struct Query {
+    /// Only requests by the token with this accessor or its hash, and by its descendants.
+    #[arg(long, value_name = "string", conflicts_with_all = ["entity", "token"])]
+    accessor: Option<String>,
+    /// Print a row for each combination of these columns: path, operation, outcome, caller, entity, accessor, address, day.
+    #[arg(long, value_name = "string", conflicts_with = "count")]
+    by: Vec<String>,
+    /// Only requests by the entity with this name or ID, and by the descendants of its tokens.
+    #[arg(long, value_name = "string", conflicts_with = "token")]
+    entity: Option<String>,
+    /// Only these operations, separated by commas, such as create,update,delete.
+    #[arg(long, value_name = "string")]
+    operation: Vec<String>,
+    /// Only requests with this outcome: allowed, denied or failed.
+    #[arg(long, value_name = "string", value_parser = ["allowed", "denied", "failed"])]
+    outcome: Option<String>,
+    /// Only reads that have returned data of a secrets engine. The default of -by is then path.
+    #[arg(long)]
+    reads: bool,
+    /// Only requests by this token or its hash, and by its descendants.
+    #[arg(long, value_name = "string")]
+    token: Option<String>,
+    /// Only entries before this time (RFC 3339), or that are at least this old.
+    #[arg(long, value_name = "time")]
+    until: Option<String>,
     /// Print the number of entries for each path instead of the entries.
     #[arg(long)]
     count: bool,
@@ -36,9 +61,9 @@ pub struct Query {
     /// Print the token accessor that belongs to this hash in the log; asks the server.
     #[arg(long, value_name = "hmac-sha256:...")]
     resolve: Option<String>,
-    /// Only entries that are at most this old, such as 1h.
-    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration)]
-    since: Option<Duration>,
+    /// Only entries from this time on (RFC 3339), or that are at most this old, such as 1h.
+    #[arg(long, value_name = "time")]
+    since: Option<String>,
     /// Only entries of this type, "request" or "response".
     #[arg(long = "type", value_name = "string")]
     kind: Option<String>,
@@ -53,21 +78,30 @@ pub async fn run(context: &Context, query: Query) -> Outcome {
     if query.args.is_empty() {
         return Err(Failure::local("Not enough arguments (expected at least 1, got 0)"));
     }
-    let disk = &context.runtime.disk;
-    let from = query
-        .since
-        .map(|ago| UnixTime(context.runtime.clock.now().0 - i64::try_from(ago.as_nanos()).unwrap_or(i64::MAX)));
+    let mut columns = list_entries(&query.by);
+    let has_table = context.format == Format::Csv || context.global.format.as_deref() == Some("table");
+    if columns.is_empty() && (query.count || query.reads || has_table) {
+        columns.push("path".into());
+    }
+    if context.field().is_some() {
+        return Err(Failure::local("audit query has no -field: choose columns with -by"));
+    }
+    let now = context.runtime.clock.now();
+    let period = parse_time("since", &query.since, now)?.unwrap_or(UnixTime(i64::MIN))
+        ..parse_time("until", &query.until, now)?.unwrap_or(UnixTime(i64::MAX));
     // VAULT_NAMESPACE does not count here: a forgotten variable would hide entries.
     let namespace = context.global.namespace.as_deref().and_then(normalize_namespace).unwrap_or_default();
-    let mut search =
-        Search { query: &query, namespace: &namespace, from, counts: BTreeMap::new(), unreadable: 0, shortened: 0 };
-    for file in with_archives(disk, &query.args).await {
-        let shown = file.display().to_string();
-        let progress = Progress::default();
-        let read = for_each_line(disk, &file, &progress, |line| search.process_line(line));
-        let read = progress::with_progress_bar(&format!("Reading {shown}"), &progress, read).await;
-        read.map_err(|error| Failure::local(format!("{shown}: {error}")))?;
+    let summary = (!columns.is_empty()).then(|| Summary::new(columns)).transpose()?;
+    let mut search = Search { period, summary, ..Search::new(&query, &namespace) };
+    let credential = query.token.as_deref().or(query.accessor.as_deref());
+    if query.entity.is_some() || credential.is_some() {
+        let mut callers = Callers::find(context, query.entity.as_deref(), credential).await?;
+        let note = |line: &[u8]| parse_entry(line).into_iter().for_each(|entry| callers.note(&entry));
+        read_logs(context, &query.args, note).await?;
+        callers.add_descendants();
+        search.callers = Some(callers);
     }
+    read_logs(context, &query.args, |line| search.process_line(line)).await?;
     if search.unreadable > 0 {
         output::print_error(&format!("{} lines are not audit entries and were skipped", search.unreadable));
     }
@@ -77,12 +111,39 @@ pub async fn run(context: &Context, query: Query) -> Outcome {
             "{count} of these entries are shortened: a part that they lack matches any value"
         ));
     }
-    let mut counts: Vec<_> = search.counts.into_iter().collect();
-    counts.sort_by(|(path, count), (other, more)| more.cmp(count).then(path.cmp(other)));
-    for (path, count) in counts {
-        output::print_line(&format!("{count:7} {path}"));
+    match search.summary {
+        Some(summary) if query.count && context.format == Format::Table => {
+            for (path, (count, ..)) in summary.into_groups()? {
+                output::print_line(&format!("{count:7} {}", path.concat()));
+            }
+            Ok(0)
+        }
+        summary => summary.map_or(Ok(0), |summary| summary.print(context)),
     }
-    Ok(0)
+}
+
+fn parse_time(flag: &str, text: &Option<String>, now: UnixTime) -> Result<Option<UnixTime>, Failure> {
+    let Some(text) = text else { return Ok(None) };
+    let ago = || Some(UnixTime(now.0 - i64::try_from(parse_duration(text).ok()?.as_nanos()).unwrap_or(i64::MAX)));
+    let wrong =
+        || Failure::local(format!("-{flag}: expected a time such as 2026-03-01T00:00:00Z or a duration, got {text:?}"));
+    UnixTime::parse_rfc3339(text).or_else(ago).map(Some).ok_or_else(wrong)
+}
+
+async fn read_logs(context: &Context, files: &[String], mut take: impl FnMut(&[u8])) -> Result<(), Failure> {
+    let disk = &context.runtime.disk;
+    for file in with_archives(disk, files).await {
+        let (shown, progress) = (file.display().to_string(), Progress::default());
+        let read = for_each_line(disk, &file, &progress, &mut take);
+        let read = progress::with_progress_bar(&format!("Reading {shown}"), &progress, read).await;
+        read.map_err(|error| Failure::local(format!("{shown}: {error}")))?;
+    }
+    Ok(())
+}
+
+/// A device may write a prefix before each line.
+fn parse_entry(line: &[u8]) -> Option<Value> {
+    serde_json::from_slice(&line[line.iter().position(|byte| *byte == b'{')?..]).ok()
 }
 
 /// Asks the server for the accessor with this hash.
@@ -104,30 +165,32 @@ struct Search<'a> {
     query: &'a Query,
     /// Only entries of this namespace and of those below it match.
     namespace: &'a str,
-    from: Option<UnixTime>,
-    counts: BTreeMap<String, usize>,
+    period: std::ops::Range<UnixTime>,
+    callers: Option<Callers>,
+    /// Without it, the entries are printed.
+    summary: Option<Summary>,
     unreadable: usize,
     /// Number of matching entries that were shortened.
     shortened: usize,
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
+    fn new(query: &'a Query, namespace: &'a str) -> Search<'a> {
+        let period = UnixTime(i64::MIN)..UnixTime(i64::MAX);
+        Search { query, namespace, period, callers: None, summary: None, unreadable: 0, shortened: 0 }
+    }
+
     fn process_line(&mut self, line: &[u8]) {
-        // A device may write a prefix before each line.
-        let Some(start) = line.iter().position(|byte| *byte == b'{') else {
-            self.unreadable += usize::from(!line.trim_ascii().is_empty());
-            return;
-        };
-        match serde_json::from_slice::<Value>(&line[start..]) {
-            Ok(entry) if !self.matches(&entry) => {}
-            Ok(entry) => {
+        match parse_entry(line) {
+            Some(entry) if !self.matches(&entry) => {}
+            Some(entry) => {
                 self.shortened += usize::from(entry["shortened"].is_array());
-                match self.query.count {
-                    true => *self.counts.entry(whole_path(&entry["request"])).or_default() += 1,
-                    false => output::print_line(&entry.to_string()),
+                match &mut self.summary {
+                    Some(summary) => summary.add(&entry),
+                    None => output::print_line(&entry.to_string()),
                 }
             }
-            Err(_) => self.unreadable += 1,
+            None => self.unreadable += usize::from(!line.trim_ascii().is_empty()),
         }
     }
 
@@ -141,9 +204,9 @@ impl Search<'_> {
         let is_there = namespace_path(request).starts_with(self.namespace)
             && wanted.is_none_or(|wanted| uses_path(request, &wanted) || may_use_path(entry, &wanted));
         let address = request["remote_address"].as_str().unwrap_or_default();
-        let is_recent = self.from.is_none_or(|from| {
-            entry["time"].as_str().and_then(UnixTime::parse_rfc3339).is_some_and(|time| time >= from)
-        });
+        let is_recent = query.since.is_none() && query.until.is_none()
+            || entry["time"].as_str().and_then(UnixTime::parse_rfc3339).is_some_and(|time| self.period.contains(&time));
+        let operations = list_entries(&query.operation);
         let has_policy = query.policy.as_ref().is_none_or(|wanted| {
             auth["policies"].as_array().is_some_and(|policies| policies.iter().any(|policy| policy == wanted.as_str()))
                 || is_shortened(entry, "/auth/policies")
@@ -154,16 +217,32 @@ impl Search<'_> {
         });
         // Counts each request once.
         let names_login = (query.name.is_some() || query.policy.is_some()) && is_login_response(entry);
-        let counts_requests = query.count && !query.errors && !names_login;
-        let kind = query.kind.clone().or_else(|| counts_requests.then(|| "request".to_string()));
+        let needs_response =
+            query.errors || query.reads || query.outcome.is_some() || self.summary.is_some() && !query.count;
+        let counts_requests = query.count && !names_login;
+        let kind = if needs_response { Some("response") } else { counts_requests.then_some("request") };
+        let kind = query.kind.clone().or(kind.map(String::from));
         is_there
             && is_recent
             && has_policy
             && is(&entry["type"], &kind)
             && has_name
+            && self.callers.as_ref().is_none_or(|callers| callers.includes(entry))
+            && (operations.is_empty() || operations.iter().any(|operation| request["operation"] == **operation))
+            && query.outcome.as_ref().is_none_or(|wanted| outcome(entry) == wanted)
+            && (!query.reads || has_returned_secret(entry))
             && query.from.as_deref().is_none_or(|from| address.starts_with(from))
             && (!query.errors || entry["type"] == "response" && !entry["error"].is_null())
     }
+}
+
+fn has_returned_secret(entry: &Value) -> bool {
+    let (request, response) = (&entry["request"], &entry["response"]);
+    let is_built_in = ["sys/", "auth/", "identity/"]
+        .iter()
+        .any(|mount| request["path"].as_str().is_some_and(|path| path.starts_with(mount)));
+    let has_data = response["data"].is_object() || response["wrap_info"].is_object() || entry["shortened"].is_array();
+    request["operation"] == "read" && !is_built_in && outcome(entry) == "allowed" && has_data
 }
 
 /// Only the response of a login names the person. Its `auth` is the new token, which no policy has judged.
@@ -212,42 +291,33 @@ mod tests {
     #[test]
     fn requests_are_counted_once() {
         let line = |path: &str, kind: &str| format!("{{\"type\":\"{kind}\",\"request\":{{\"path\":\"{path}\"}}}}\n");
-        let query = Query {
-            count: true,
-            errors: false,
-            from: None,
-            name: None,
-            path: None,
-            policy: None,
-            resolve: None,
-            since: None,
-            kind: None,
-            args: Vec::new(),
+        let count = |query: &Query, namespace: &str, lines: &[String]| {
+            let mut search =
+                Search { summary: Summary::new(vec!["path".into()]).ok(), ..Search::new(query, namespace) };
+            lines.iter().for_each(|line| search.process_line(line.as_bytes()));
+            let groups = search.summary.unwrap().into_groups().unwrap();
+            (
+                Vec::from_iter(groups.iter().map(|(path, (count, ..))| format!("{count} {}", path[0]))).join(", "),
+                search.unreadable,
+            )
         };
-        let mut search =
-            Search { query: &query, namespace: "", from: None, counts: BTreeMap::new(), unreadable: 0, shortened: 0 };
-        for text in
-            [line("a", "request"), line("a", "response"), format!("prefix {}", line("b", "request")), "none".into()]
-        {
-            search.process_line(text.as_bytes());
-        }
-        assert_eq!(search.counts, BTreeMap::from([("a".into(), 1), ("b".into(), 1)]));
-        assert_eq!(search.unreadable, 1);
+        let query = Query { count: true, ..Query::default() };
+        let mut lines = vec![
+            line("a", "request"),
+            line("a", "response"),
+            format!("prefix {}", line("b", "request")),
+            "none".into(),
+        ];
+        assert_eq!(count(&query, "", &lines), ("1 a, 1 b".into(), 1));
+        lines.push(r#"{"type":"request","request":{"path":"a","namespace":{"path":"team/x/"}}}"#.into());
+        assert_eq!(count(&query, "team/", &lines).0, "1 team/x/a");
 
-        search.namespace = "team/";
-        search.process_line(line("a", "request").as_bytes());
-        search.process_line(br#"{"type":"request","request":{"path":"a","namespace":{"path":"team/x/"}}}"#);
-        assert_eq!((search.counts["a"], search.counts["team/x/a"]), (1, 1));
-
-        let query = Query { name: Some("ann".into()), ..query };
-        let mut search =
-            Search { query: &query, namespace: "", from: None, counts: BTreeMap::new(), unreadable: 0, shortened: 0 };
-        for (path, results) in [("login", Value::Null), ("read", serde_json::json!({ "allowed": true }))] {
-            let auth = serde_json::json!({ "client_token": "a", "display_name": "ann", "policy_results": results });
-            let entry = serde_json::json!({ "type": "response", "auth": auth, "request": { "path": path } });
-            search.process_line(entry.to_string().as_bytes());
-        }
-        assert_eq!(search.counts, BTreeMap::from([("login".into(), 1)]));
+        let lines =
+            [("login", Value::Null), ("read", serde_json::json!({ "allowed": true }))].map(|(path, results)| {
+                let auth = serde_json::json!({ "client_token": "a", "display_name": "ann", "policy_results": results });
+                serde_json::json!({ "type": "response", "auth": auth, "request": { "path": path } }).to_string()
+            });
+        assert_eq!(count(&Query { name: Some("ann".into()), ..query }, "", &lines).0, "1 login");
     }
 
     #[test]

@@ -232,10 +232,10 @@ fn print_variables(context: &Context, data: &Map<String, Value>, allowed: &[Stri
         let pair = data.remove_entry(field).ok_or_else(|| Failure::local(format!("Field {field:?} not present")))?;
         data = Map::from_iter([pair]);
     }
-    for (name, value) in variables::from_secret(&data, "", allowed).map_err(Failure::local)? {
-        output::print_line(&env_file::format_line(&name, &value));
-    }
-    Ok(0)
+    let variables = variables::from_secret(&data, "", allowed).map_err(Failure::local)?;
+    output::print_file(&String::from_iter(
+        variables.iter().map(|(name, value)| env_file::format_line(name, value) + "\n"),
+    ))
 }
 
 fn get_field(context: &Context, secret: &ApiSecret, name: &str, place: &KvPath, path: &str) -> Outcome {

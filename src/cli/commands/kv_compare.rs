@@ -256,7 +256,7 @@ pub(super) async fn promote(context: &Context, promote: Promote) -> Outcome {
         let advice = format!("Undelete it to keep its other keys, or start without them by -cas={number}");
         return Err(Failure::server(format!("Nothing was written: version {number} of {path} is deleted. {advice}")));
     }
-    let old = old.unwrap_or_default();
+    let (exists, old) = (old.is_some(), old.unwrap_or_default());
     if let Some(key) = keys.iter().find(|key| !(from.contains_key(*key) || promote.prune && old.contains_key(*key))) {
         return Err(Failure::server(format!("Nothing was written: {} has no key {key:?}", source.path("data"))));
     }
@@ -264,7 +264,8 @@ pub(super) async fn promote(context: &Context, promote: Promote) -> Outcome {
     new.retain(|key, _| !(promote.prune && is_chosen(key)));
     new.extend(from.into_iter().filter(|(key, _)| is_chosen(key)));
     let differences = compare("", &old, &new, promote.show_values);
-    let writes = !differences.is_empty() && !promote.dry_run;
+    let is_current = differences.is_empty() && exists;
+    let writes = !is_current && !promote.dry_run;
     if writes {
         let written =
             context.write(&client, ApiRequest::put(&path, json!({ "data": new, "options": { "cas": number } })));
@@ -276,7 +277,7 @@ pub(super) async fn promote(context: &Context, promote: Promote) -> Outcome {
             json!({ "changes": differences, "from_version": from_version, "version": version, "written": writes });
         return output::print_structured(context, &report);
     }
-    if differences.is_empty() {
+    if is_current {
         output::print_line(&format!("Nothing was written: version {number} of {path} has these values."));
         return Ok(0);
     }

@@ -2,10 +2,12 @@
 
 pub mod agent;
 pub mod audit;
+mod audit_callers;
 mod audit_entry;
 pub mod audit_files;
 pub mod audit_override;
 pub mod audit_query;
+mod audit_summary;
 pub mod audit_verify;
 pub mod auth;
 pub mod autopilot;
@@ -165,8 +167,13 @@ pub struct PrintToken {
 
 pub(crate) async fn execute(context: &Context, command: ProgramCommand) -> Outcome {
     // Otherwise a write would take effect, and then fail to print its answer.
-    if context.format == output::Format::Env && !matches!(command, ProgramCommand::Kv(kv::Kv::Get(_))) {
-        return Err(Failure::local(output::ONLY_KV_GET));
+    let is_supported = match context.format {
+        output::Format::Env => matches!(command, ProgramCommand::Kv(kv::Kv::Get(_))),
+        output::Format::Csv => matches!(command, ProgramCommand::Audit(audit::Audit::Query(_))),
+        _ => true,
+    };
+    if !is_supported {
+        return Err(Failure::local(output::SPECIAL_FORMATS));
     }
     match command {
         ProgramCommand::Read(args) => data::read(context, args).await,

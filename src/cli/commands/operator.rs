@@ -353,7 +353,9 @@ async fn key_status(context: &Context, args: NoArgs) -> Outcome {
 async fn rotate(context: &Context, args: NoArgs) -> Outcome {
     exact_args::<0>(args.args)?;
     let client = context.client().await?;
-    let done = context.send(&client, ApiRequest::new(Method::POST, "sys/rotate/keyring")).await;
+    let request = ApiRequest::new(Method::POST, "sys/rotate/keyring");
+    context.check_dry_run_of_all(&client, &[request.clone(), ApiRequest::get("sys/key-status")])?;
+    let done = context.send(&client, request).await;
     done.map_err(|failure| failure.context("Error rotating key"))?;
     let status = read_key_status(context, &client).await?;
     show_key_status(context, &status, Some("Success! Rotated key\n"))

@@ -1,10 +1,11 @@
 //! `run`: the flags and the login; [`crate::agent::launcher`] runs the program.
 
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{agent, clean_path, login};
-use crate::agent::launcher::{self, Launch, TokenSource};
+use crate::agent::launcher::{self, Launch, LogIn, TokenSource};
 use crate::agent::variables;
 use crate::cli::context::Context;
 use crate::cli::{Failure, Outcome};
@@ -15,6 +16,8 @@ use holdfast_base::telemetry::{Metrics, log};
 use holdfast_config::agent::Purpose;
 
 const PATHS_MAX: usize = 100;
+
+const EXIT_INTERRUPTED: u8 = 130;
 
 #[derive(Debug, clap::Args)]
 pub struct Run {
@@ -62,14 +65,24 @@ pub async fn run(context: &Context, run: Run) -> Outcome {
         Some((prefix, path)) if variables::is_name(prefix) => (prefix.to_string(), clean_path(path)),
         _ => (String::new(), clean_path(path)),
     });
-    let launch = Launch { paths: paths.collect(), command: run.args, allowed: run.allow, watches: run.watch, token };
+    let launch = Launch {
+        paths: paths.collect(),
+        command: run.args.clone(),
+        allowed: run.allow.clone(),
+        watches: run.watch,
+        token,
+    };
     let ended = launcher::launch(client, (*context.env.all()).clone(), launch).await;
     log.flush(Duration::from_secs(2)).await;
+    if ended == Ok(EXIT_INTERRUPTED) {
+        // A shell ends its script only if the command has died of the signal. A new program has no handler for it.
+        let _ = std::process::Command::new("/bin/sh").args(["-c", "kill -INT $$; exit 130"]).exec();
+    }
     ended.map_err(|error| Failure::server(format!("The program was not started: {error}")))
 }
 
 /// Returns a client without a token, and the token.
-async fn log_in(context: &Context, run: &Run) -> Result<(Client, TokenSource), Failure> {
+async fn log_in<'a>(context: &'a Context, run: &'a Run) -> Result<(Client, TokenSource<'a>), Failure> {
     let client = context.client().await?;
     let given = client.config().token.clone();
     let client = client.with(|config| (config.token, config.wrap_ttl) = (Secret::default(), None));
@@ -81,19 +94,31 @@ async fn log_in(context: &Context, run: &Run) -> Result<(Client, TokenSource), F
         }
         return Ok((client, TokenSource::Given(given)));
     };
+    let token = authenticate(context, &client, method, run).await?;
+    let has_password = run.auth.iter().any(|pair| pair.starts_with("password="));
+    let needs_person = method == "oidc" || matches!(method, "userpass" | "ldap" | "radius") && !has_password;
+    let at_login = client.clone();
+    let again: LogIn<'a> = Box::new(move || {
+        let client = at_login.clone();
+        Box::pin(async move { authenticate(context, &client, method, run).await.map_err(|failure| failure.message) })
+    });
+    Ok((client, TokenSource::Own(token, (!needs_person).then_some(again))))
+}
+
+async fn authenticate(context: &Context, client: &Client, method: &str, run: &Run) -> Result<Secret, Failure> {
     let mut args = login::parse_arguments(context, method, &run.auth).await?;
     for (field, variable) in [("role_id", "ROLE_ID"), ("secret_id", "SECRET_ID")] {
         if let Some(value) = context.env.setting(variable).filter(|_| method == "approle") {
             args.entry(field).or_insert(value.into());
         }
     }
-    let secret = login::authenticate(context, &client, method, run.auth_path.as_deref(), args, false).await?;
+    let secret = login::authenticate(context, client, method, run.auth_path.as_deref(), args, false).await?;
     let token = secret.auth.map(|auth| auth.client_token).filter(|token| !token.is_empty());
     let token = token.ok_or_else(|| Failure::server("The login has no token yet: it needs a second factor"))?;
-    Ok((client, TokenSource::Own(token.as_str().into())))
+    Ok(token.as_str().into())
 }
 
-async fn configure(context: &Context, run: &Run) -> Result<(Client, TokenSource), Failure> {
+async fn configure<'a>(context: &Context, run: &Run) -> Result<(Client, TokenSource<'a>), Failure> {
     if run.method.is_some() || !run.auth.is_empty() || run.auth_path.is_some() {
         return Err(Failure::local("-config excludes -method, -auth and -auth-path"));
     }

@@ -41,13 +41,16 @@ pub async fn run(context: &Context, transit: Transit) -> Outcome {
     let key = read_key_material(context, key).await?;
     let mut body = data::parse_kv(&context.runtime, more).await?;
     let client = context.client().await?;
-    let answer = context.send_optional(&client, ApiRequest::get(format!("{mount}/wrapping_key"))).await;
+    let (wrapping_key, import) =
+        (ApiRequest::get(format!("{mount}/wrapping_key")), format!("{mount}/keys/{name}/{operation}"));
+    context.check_dry_run_of_all(&client, &[wrapping_key.clone(), ApiRequest::put(&import, Value::Null)])?;
+    let answer = context.send_optional(&client, wrapping_key).await;
     let secret = answer.map_err(|failure| failure.context("failed to fetch wrapping key"))?.unwrap_or_default();
     let public = secret.get("public_key").and_then(Value::as_str).and_then(|text| pem::parse(text).ok());
     let wrapped = public.and_then(|public| wrap_key(public.contents(), &key, &context.runtime.entropy));
     let wrapped = wrapped.ok_or_else(|| Failure::server(format!("{mount}/ returned no wrapping key")))?;
     body.insert("ciphertext".to_string(), STANDARD.encode(wrapped).into());
-    let request = ApiRequest::put(format!("{mount}/keys/{name}/{operation}"), Value::Object(body));
+    let request = ApiRequest::put(import, Value::Object(body));
     context.write(&client, request).await.map_err(|failure| failure.context("failed to call import"))?;
     output::print_line("Success!");
     Ok(0)

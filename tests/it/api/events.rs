@@ -48,7 +48,7 @@ fn each_change_of_a_secret_has_its_events_and_none_has_a_value() {
             "DELETE secret/metadata/a",
             "kv-v2/destroy secret/destroy/a,kv-v2/metadata-delete secret/metadata/a,kv-v2/data-delete secret/data/a",
         ),
-        ("POST secret/metadata/empty {}", "kv-v2/metadata-write secret/metadata/empty"),
+        (r#"POST secret/metadata/empty {"max_versions":0}"#, "kv-v2/metadata-write secret/metadata/empty"),
         (r#"POST plain/b {"k":"hunter2"}"#, "kv-v1/write plain/b"),
         ("DELETE plain/b", "kv-v1/delete plain/b"),
     ];

@@ -1,5 +1,6 @@
 //! The commands of our program, run as processes.
 
+mod audit_query;
 mod bench;
 mod commands;
 mod kv_compare;

@@ -1,6 +1,7 @@
 //! `holdfast run`, and the `.env` files that fill its secrets.
 
-use std::process::Command;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -46,12 +47,27 @@ fn a_file_reaches_a_program_in_two_commands() {
     }
     assert_contains_all(&user.error(&["kv", "put", "secret/common", "@.env"]), &["-format-in=env"]);
 
+    user.ok(&["kv", "put", "-format-in=env", "secret/data/common", "@.env", "HOST=inner"]);
+    assert_eq!(output(&mut script(&user, "-path=secret/data/common", "echo $HOST")), "inner\n");
+
     post(&cluster, "sys/mounts/plain", json!({ "type": "kv" }));
     post(&cluster, "plain/dev", json!({ "HOST": "dev", "port": 5432, "data": { "a": 1 }, "gone": null }));
     let flags = "-path=secret/common -path=plain/dev -path=DB_=plain/dev";
     let mut command =
         script(&user, flags, r#"echo "$HOST $PASSWORD $port $DB_PORT $data ${gone-unset} ${VAULT_TOKEN-unset}""#);
     assert_eq!(output(command.env("VAULT_TOKEN", &cluster.root)), "dev p$ss\" 5432 5432 {\"a\":1} unset unset\n");
+}
+
+#[test]
+fn a_generated_configuration_works_with_only_the_variable() {
+    let cluster = Cluster::start_ready(1);
+    let user = User::of(&cluster);
+    put(&cluster, "app", json!({ "a": "b" }));
+    user.ok(&["agent", "generate-config", "-type=env-template", "-path=secret/app", "-exec=sh -c 'echo $APP_A >out'"]);
+    std::fs::remove_file(user.home.join(".vault-token")).expect("a file");
+    let agent = user.command(&["agent", "-config=agent.hcl"]).env("VAULT_TOKEN", &cluster.root).spawn();
+    assert_eq!(Running(agent.expect("it starts")).wait_for_exit(), Some(0));
+    wait_for_text(&user.home.join("out"), "b");
 }
 
 #[test]
@@ -70,6 +86,8 @@ fn an_exported_file_is_read_back_and_runs_nothing() {
         assert_eq!(output(Command::new(shell).args(["-c", print]).current_dir(&user.home)), values.join("|") + "|");
     }
     assert!(!user.home.join("ran").exists());
+    let full = std::fs::File::create("/dev/full").expect("a device");
+    assert!(!user.command(&["kv", "get", "-format=env", "secret/a"]).stdout(full).status().expect("it runs").success());
     assert_contains_all(&user.error(&["kv", "put", "-format=env", "secret/c", "a=b"]), &["kv get"]);
     assert_contains_all(&user.error(&["kv", "patch", "secret/a", "V1=-"]), &["standard input is empty"]);
     assert_eq!(user.ok(&["kv", "get", "-field=V1", "secret/a"]), "plain");
@@ -86,7 +104,7 @@ fn nothing_starts_without_all_of_its_variables() {
         ("my-key", "hunter2", "cannot be a variable"),
         ("A", "hunter2\0", "zero byte"),
         ("LD_PRELOAD", "hunter2", "-allow=LD_PRELOAD"),
-        ("OPTIND", "hunter2[$(touch ran)]", "load code"),
+        ("UID", "hunter2[$(touch ran)]", "load code"),
         ("NODE_OPTIONS", "hunter2", "load code"),
     ] {
         put(&cluster, "bad", json!({ key: value }));
@@ -112,6 +130,54 @@ fn the_program_gets_the_signals_and_gives_the_exit_code() {
     running.signal(Signal::TERM);
     assert_eq!(running.wait_for_exit(), Some(7));
     assert_eq!(script(&user, "-path=secret/app", "kill -KILL $$").status().expect("it runs").code(), Some(137));
+}
+
+#[test]
+fn a_script_ends_at_an_interrupt_and_nohup_holds() {
+    let cluster = Cluster::start_ready(1);
+    let user = User::of(&cluster);
+    put(&cluster, "app", json!({ "A": "a" }));
+    let status = script(&user, "-path=secret/app", "kill -INT $$").status().expect("it runs");
+    assert_eq!(status.signal(), Some(Signal::INT.as_raw()));
+    let run = script(&user, "-path=secret/app", "kill -HUP $PPID $$; echo alive");
+    let mut ignoring = Command::new("nohup");
+    ignoring
+        .arg(run.get_program())
+        .args(run.get_args())
+        .envs(run.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    assert_eq!(output(ignoring.stdin(Stdio::null())), "alive\n");
+}
+
+#[test]
+fn a_wrapper_leaves_no_program_behind() {
+    let cluster = Cluster::start_ready(1);
+    let user = User::of(&cluster);
+    put(&cluster, "app", json!({ "A": "one" }));
+    let wrapped = r#"sh -c 'trap "echo end $A >>out; exit" TERM; echo $A >>out; while :; do sleep 0.05; done'; true"#;
+    let mut running = Running(script(&user, "-watch -path=secret/app", wrapped).spawn().expect("it starts"));
+    wait_for_text(&user.home.join("out"), "one");
+    put(&cluster, "app", json!({ "A": "two" }));
+    wait_for_text(&user.home.join("out"), "two");
+    running.signal(Signal::TERM);
+    assert_eq!(running.wait_for_exit(), Some(143));
+    assert_eq!(wait_for_text(&user.home.join("out"), ""), "one\nend one\ntwo\nend two\n");
+}
+
+#[test]
+fn a_watched_program_outlives_the_token_of_its_login() {
+    let cluster = Cluster::start_ready(1);
+    let user = User::of(&cluster);
+    put(&cluster, "app", json!({ "A": "a" }));
+    create_approle(&cluster, &user.home, r#"path "secret/data/app" { capabilities = ["read"] }"#);
+    post(&cluster, "auth/approle/role/agent", json!({ "token_ttl": "4s", "token_max_ttl": "4s" }));
+    let flags =
+        "-watch -allow=VAULT_TOKEN -method=approle -auth=role_id=@role -auth=secret_id=@secret -path=secret/app";
+    let mut running =
+        Running(script(&user, flags, "echo $VAULT_TOKEN, >>out; exec sleep 99").spawn().expect("it starts"));
+    let tokens = wait_for_text(&user.home.join("out"), ",\nhv");
+    assert!(!tokens.contains(&cluster.root) && tokens.lines().next() != tokens.lines().nth(1));
+    running.signal(Signal::TERM);
+    running.wait_for_exit();
 }
 
 #[test]

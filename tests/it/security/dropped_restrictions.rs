@@ -284,6 +284,9 @@ async fn a_dry_run_is_never_ignored() {
     let tree = Tree::start().await;
     let lines = r#"POST sys/storage/raft/snapshot-auto/adopt/a {"dry-run":true} => 400 expected dry_run
         POST sys/namespaces/c {"dry_run":true} => 400 no dry run
+        POST sys/mounts/versioned {"type":"kv-v2"} => 204
+        POST versioned/data/s {"data":{},"options":{"dry_run":true}} => 400 would be ignored
+        POST versioned/data/s {"data":{},"options":{"CAS":1}} => 400 would be ignored
         POST kv/s {"dry_run":true} => 204"#;
     tree.check(&tree.root, lines).await;
 }

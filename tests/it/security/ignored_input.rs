@@ -95,6 +95,7 @@ fn kv_commands_obey_cas_and_refuse_a_folder_in_the_mount() {
 fn a_command_works_with_only_the_policy_that_it_prints() {
     let cluster = Cluster::start_ready(1);
     post(&cluster, "sys/mounts/team/ca", json!({ "type": "pki" })).ok();
+    post(&cluster, "sys/mounts/transit", json!({ "type": "transit" })).ok();
     post(&cluster, "secret/data/app", json!({ "data": { "a": "b" } })).ok();
     for (command, args) in [
         ("delete", "team/ca/root"),
@@ -104,6 +105,10 @@ fn a_command_works_with_only_the_policy_that_it_prints() {
         ("kv patch", "-method=rw secret/app a=c"),
         ("kv patch", "secret/app a=d"),
         ("secrets move", "team/ca other"),
+        ("operator rotate", "-non-interactive"),
+        ("transit import", "transit/keys/own MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="),
+        ("kv promote", "secret/app secret/copy"),
+        ("kv diff", "secret/ secret/"),
     ] {
         let (_, rules) = run(&cluster, &cluster.root, &format!("{command} -output-policy {args}"));
         let token = super::token_with(cluster.active(), &cluster.root, "printed", &rules);

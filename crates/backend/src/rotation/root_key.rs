@@ -121,6 +121,9 @@ pub enum Intent {
     Delete(UnusedKeys),
 }
 
+/// Time for which a replaced key stays, for the calls that are under way with it.
+const GRACE: Duration = Duration::from_secs(3);
+
 /// Returns the description of a backend whose only intents and periodic work are those of this module.
 pub fn describe<C: RootKey>() -> Description<'static> {
     Description {
@@ -250,8 +253,8 @@ pub async fn create_key<C: RootKey>(intent: Intent, mut outside: ExternalContext
     let new = NewKey { replaces: attempt.access_key, access_key, secret_key };
     let history = load_history(outside.data, &new.replaces).await.map_err(|error| Error::Unknown(error.to_string()))?;
     let history: Vec<&String> = std::iter::once(&new.access_key).chain(&history).take(HISTORY_MAX).collect();
-    let old =
-        UnusedKeys { ids: vec![new.replaces.clone()], successor: new.access_key.clone(), next_attempt: UnixTime(0) };
+    let next_attempt = outside.now.plus(GRACE);
+    let old = UnusedKeys { ids: vec![new.replaces.clone()], successor: new.access_key.clone(), next_attempt };
     let writes = vec![
         build_record_write(NEW_KEY.into(), &new),
         build_record_write(UNUSED_KEYS.into(), &old),

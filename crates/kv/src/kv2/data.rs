@@ -8,6 +8,7 @@ use super::authors::Author;
 use super::record::{self, Config, Metadata, Version};
 use super::strip_trailing_slash;
 use super::subkeys::without_values;
+use holdfast_backend::logical::options::is_option;
 use holdfast_backend::logical::request::as_object;
 use holdfast_backend::logical::{Error, Request, Response, Result, data_text, envelope};
 use holdfast_backend::{Bytes, Call, MountTxn, fields};
@@ -228,6 +229,10 @@ fn parse_cas(request: &Request) -> Result<Option<i64>> {
         return Err(Error::field("version", "a write does not have the option: send cas in options"));
     }
     let Some(options) = request.map("options").map_err(|_| not_object_error("options"))? else { return Ok(None) };
+    let would_restrict = |name: &&String| *name != "cas" && is_option(&name.to_ascii_lowercase());
+    if let Some(name) = options.keys().find(would_restrict) {
+        return Err(Error::field("options", &format!("{name:?} would be ignored: the only option is cas")));
+    }
     let parsed = match options.get("cas") {
         None => return Ok(None),
         Some(Value::Null) => Some(0),

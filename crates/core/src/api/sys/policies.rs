@@ -223,7 +223,7 @@ async fn read_policy(core: &Core, context: &mut EndpointContext<'_>, text: &'sta
         None => core.access.policy(context.unsealed, context.namespace(), &name).await?.ok_or(Error::Absent)?.record,
     };
     let stored = &record.stored;
-    let is_short = stored.is_plain() && context.request.flag(DETAILED.name)? != Some(true);
+    let is_short = stored.is_plain() && (text == RULES.name || context.request.flag(DETAILED.name)? != Some(true));
     let data = if is_short { policy_to_json(stored, text) } else { policy_details_to_json(stored, text) };
     let response = Response { data: Some(data), warnings: scan_warning(stored), ..Response::default() };
     Ok(if text == RULES.name { response.with_top_level_data() } else { response })

@@ -142,6 +142,6 @@ impl FindingKind {
 pub fn check_format(context: &Context) -> Result<(), Failure> {
     match context.format {
         Format::Table | Format::Json | Format::Yaml => Ok(()),
-        Format::Pretty | Format::Raw | Format::Env => Err(Failure::local("-format must be table, json or yaml")),
+        _ => Err(Failure::local("-format must be table, json or yaml")),
     }
 }
