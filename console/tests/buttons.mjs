@@ -6,6 +6,7 @@ import { api, CONSOLE, put, runCases, signIn, tokenFor, VAULT_TOKEN } from "./us
 
 // These end the session or the server's service. Other scripts press them.
 const ENDS_THE_WALK = /^(Seal the cluster|Step down|Revoke (my|this) token|Restore|Review )/;
+const SETTINGS = "form[aria-label=Save]:visible";
 const [TURN, TURNS] = (process.env.SAMPLE ?? "0/1").split("/").map(Number);
 
 async function fill(prefix) {
@@ -40,7 +41,11 @@ async function enter(page, token) {
   page.on("requestfailed", (request) => pending.delete(request));
   page.on("response", (response) => {
     const request = response.request();
-    answers.push({ method: request.method(), path: new URL(request.url()).pathname.slice(4), status: response.status() });
+    answers.push({
+      method: request.method(),
+      path: new URL(request.url()).pathname.slice(4),
+      status: response.status(),
+    });
     pending.delete(request);
   });
   await page.goto(`${CONSOLE}#/tools/`);
@@ -52,7 +57,11 @@ async function enter(page, token) {
       () => new Promise((done) => requestAnimationFrame(() => setTimeout(() => requestAnimationFrame(done)))),
     );
   const settle = async () => {
-    for (let [seen, deadline] = [-1, Date.now() + Number(process.env.PATIENCE ?? 90_000)]; seen !== answers.length || pending.size; await frames()) {
+    for (
+      let [seen, deadline] = [-1, Date.now() + Number(process.env.PATIENCE ?? 90_000)];
+      seen !== answers.length || pending.size;
+      await frames()
+    ) {
       assert(Date.now() < deadline, `${page.url()} does not come to rest: ${[...pending].map((it) => it.url())}`);
       seen = answers.length;
     }
@@ -66,12 +75,15 @@ async function enter(page, token) {
     }
   };
   const visit = async (hash) => {
+    // A tab in the background gets one frame a second.
+    await page.bringToFront();
     for (const place of ["#/account/", hash]) {
       await page.evaluate((to) => location.assign(to), place);
       await agree();
     }
   };
   const press = async (button) => {
+    await page.bringToFront();
     const first = answers.length;
     await button.click();
     await agree();
@@ -80,17 +92,16 @@ async function enter(page, token) {
   return { page, main: page.getByRole("main"), visit, press };
 }
 
-// Returns the pages, those of one kind only once, in the order of their discovery.
+// Returns the pages in the order of their discovery: those of one kind only once, and none of the forms of "All endpoints".
 async function findPages({ page, visit }) {
   const pages = new Map([["", "#/secrets/"]]);
   for (const hash of pages.values()) {
     await visit(hash);
-    if (process.env.TRACE) console.log(hash);
     for (const link of await page
       .locator("a[href^='#/']")
       .evaluateAll((all) => all.map((it) => it.getAttribute("href")))) {
       const kind = link.replace(/(item|version)=[^&]*/, "$1").replace(/^(#\/(leases\/.*\/|policies\/))[^/?]+$/, "$1*");
-      if (!/tab=all|namespace=/.test(link) && !pages.has(kind)) pages.set(kind, link);
+      if (!/tab=endpoints&action|namespace=/.test(link) && !pages.has(kind)) pages.set(kind, link);
     }
   }
   return [...pages.values()];
@@ -104,7 +115,8 @@ async function checkPress(tab, button, place) {
     ? await tab.main.locator("input[required]:not([type=file]), textarea[required]").all()
     : [])
     if ((await input.isVisible()) && !(await input.inputValue())) await input.fill("sample");
-  const answers = await tab.press(button);
+  const successes = () => tab.main.locator(".message.good").count();
+  const [before, answers] = [await successes(), await tab.press(button)];
   const writes = answers.filter(
     ({ method, path }) => method !== "GET" && !/capabilities-self|lookup|explain/.test(path),
   );
@@ -113,25 +125,24 @@ async function checkPress(tab, button, place) {
     const fault = (what) => faults.push(`${place}: ${method} ${path} ${what}`);
     // Only the made-up input of a form may be wrong, and a path that it names may be forbidden.
     if (status >= 500 || (status >= 400 && !isForm)) fault(`got ${status}`);
-    if (status >= 400 && (await tab.main.locator(".message.good").count()))
-      fault("failed, but the page reports a success");
+    if (status >= 400 && (await successes()) > before) fault("failed, but the page reports a success");
     if (status < 300 && method === "DELETE" && (await api("GET", path).catch(() => ({}))).data)
       fault("deleted nothing");
   }
   return { faults, writes: writes.filter(({ status }) => status < 300).length };
 }
 
-// Both people change the same field. Returns undefined if the page has no such form, else what the later one reads.
-async function meetSecondEditor(tab, other, hash) {
-  const inputs = ({ main }) =>
-    main.locator("form[aria-label=Save]").locator("input[type=text]:visible, textarea:visible");
-  const save = (it) => it.press(it.main.getByRole("button", { name: "Save", exact: true }));
+// Both people change the same field of a form. Returns what the later one reads, if a field takes their input.
+async function meetSecondEditor(tab, other, hash, number) {
+  const form = ({ main }) => main.locator(SETTINGS).nth(number);
+  const inputs = (it) => form(it).locator("input[type=text]:visible, textarea:visible");
+  const save = (it) => it.press(form(it).getByRole("button", { name: "Save", exact: true }));
   await tab.visit(hash);
   for (let at = 0; at < (await inputs(tab).count()); at += 1) {
     await other.visit(hash);
     await inputs(other).nth(at).fill("2h");
     await save(other);
-    if (!(await other.main.getByText("Saved.", { exact: true }).count())) continue;
+    if (!(await form(other).getByText("Saved.", { exact: true }).count())) continue;
     await inputs(tab).nth(at).fill("3h");
     await save(tab);
     return tab.main.locator(".message").allTextContents();
@@ -145,9 +156,12 @@ async function walk(page, token) {
   const pages = all.filter((_, at) => at % TURNS === TURN % TURNS);
   const [faults, counts] = [[], { pages: all.length, presses: 0, writes: 0, forms: 0 }];
   for (const hash of pages) {
-    const messages = await meetSecondEditor(tab, other, hash);
-    counts.forms += messages ? 1 : 0;
-    if (messages && !messages.join().includes("Not saved")) faults.push(`${hash}: a second editor reads ${messages}`);
+    await tab.visit(hash);
+    for (let number = await tab.main.locator(SETTINGS).count(); number > 0; number -= 1) {
+      const messages = await meetSecondEditor(tab, other, hash, number - 1);
+      counts.forms += messages ? 1 : 0;
+      if (messages && !messages.join().includes("Not saved")) faults.push(`${hash}: a second editor reads ${messages}`);
+    }
   }
   await other.page.close();
   // Objects are deleted last, and before the mounts that have them.

@@ -229,6 +229,8 @@ await runCases({
     await submit(page, "Issue a key and certificate");
     assert.match(await copied(page, "Signed key"), /-cert-v01@openssh.com /);
     await follow(page, "Sign a public key");
+    await text(page, "only once");
+    await click(page.getByRole("dialog"), "Discard");
     await submit(page, "Sign a public key", { "Public key": publicKey });
     assert.match(await copied(page, "Signed key"), /^ssh-ed25519-cert-v01@openssh.com /);
 

@@ -146,7 +146,9 @@ await runCases({
     await api("POST", "sys/mounts/kept", { type: "transit" });
     await open(page, "secrets/kept/?tab=settings");
     await field(page, "Description").waitFor();
-    await page.route("**/v1/sys/mounts/kept/tune", (route) => route.continue({ postData: "{}" }), { times: 1 });
+    const empty = (route) => route.continue(route.request().method() === "POST" ? { postData: "{}" } : {});
+    // The form reads before it writes.
+    await page.route("**/v1/sys/mounts/kept/tune", empty, { times: 2 });
     await submit(page, "Save", { Description: "new" });
     await text(page, "kept the previous value of: Description");
     assert.equal(await page.getByText("Saved.").count(), 0);

@@ -59,7 +59,7 @@ await runCases({
     await offers(page, ["Secrets", "shared/db", "team/db"]);
     await follow(page, "team/db");
     await heading(page, "Version 1");
-    const tabs = ["Data", "Versions", "Metadata"];
+    const tabs = ["Data", "Versions", "Metadata", "Compare"];
     await offers(page, [...tabs, "Show as JSON", "Show", "Copy"]);
     await tab(page, "Versions");
     await text(page, "readable");
@@ -237,7 +237,7 @@ await runCases({
     await text(page, "Revoke all");
     await follow(page, lease);
     await fact(page, "Issued").waitFor();
-    await offers(page, ["Renew", "Revoke"]);
+    await offers(page, ["Revoke"]);
     await confirm(page, "Revoke");
     await text(page, "The lease was revoked.");
     await assert.rejects(api("POST", "sys/leases/lookup", { lease_id: folder + lease }), /invalid lease/);

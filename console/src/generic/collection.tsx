@@ -176,7 +176,8 @@ function Item({ description, listing, page, query, name }: Props & { name: strin
   const buttons = (
     <>
       {isPermitted(permissions, edit, fixed, "update") && <LinkButton label="Edit" kind="" href={here("edit")} />}
-      {remove && isPermitted(permissions, remove, fixed) && (
+      {item.value?.deletion_allowed === false && <small>Its settings forbid its deletion.</small>}
+      {remove && item.value?.deletion_allowed !== false && isPermitted(permissions, remove, fixed) && (
         <ActionButton
           label="Delete"
           question={`${path}: ${remove.warning}`}

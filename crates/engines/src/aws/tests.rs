@@ -704,8 +704,9 @@ async fn only_the_periodic_work_deletes_the_old_root_key() {
     for (old, new) in [("K0", "K1"), ("K1", "K2")] {
         assert_eq!(setup.send(Update, "config/rotate-root", json!({})).await.unwrap()["access_key"], new);
         assert_eq!(setup.get("config/root").await.unwrap()["access_key"], new);
-        assert_eq!(setup.keys_of("root"), [old, new]);
         setup.advance(Duration::ZERO).await;
+        assert_eq!(setup.keys_of("root"), [old, new], "calls may be under way with the old key");
+        setup.advance(Duration::from_secs(5)).await;
         assert_eq!(setup.keys_of("root"), [new]);
     }
     assert!(AwsEngine.describe().waits_for_secondaries);
@@ -725,7 +726,7 @@ async fn the_key_of_an_interrupted_root_rotation_is_named_until_it_is_gone() {
 
     setup.aws().users.get_mut("root").unwrap().remove(&("AccessKeyId", "K1".to_string()));
     setup.send(Update, "config/rotate-root", json!({})).await.unwrap();
-    setup.advance(Duration::ZERO).await;
+    setup.advance(Duration::from_secs(5)).await;
     assert_eq!((setup.keys_of("root"), warnings(&mut setup)), (vec!["K2".to_string()], String::new()));
 }
 
