@@ -37,8 +37,8 @@ def check_move_from_vault(shared: Harness) -> None:
             session = harness.open_session(lease.account)
             mount.revoke(lease)
             harness.expect_ended(lease.account, session)
-        assert not mount.usernames()
         check_further_objects()
+        assert not mount.usernames(), mount.usernames()
         if service.static_credentials_path:
             assert harness.accepts(moved := mount.static_account())
             mount.rotate_static_role()

@@ -279,6 +279,7 @@ pub const NAMES: &[(Kind, &str)] = &[
     (Kind::LeaseDue, "sys/expire/due"),
     (Kind::LeaseRetry, "sys/expire/retry"),
     (Kind::LeaseOfToken, "sys/expire/token"),
+    (Kind::TokenPath, "sys/token/path"),
     (Kind::Setting, "core/settings"),
     (Kind::Entity, "identity/entity"),
     (Kind::EntityName, "identity/entity-name"),

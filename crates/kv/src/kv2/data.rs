@@ -75,7 +75,7 @@ pub(super) async fn patch(call: Call<'_>, path: &str) -> Result<Response> {
     let metadata = Metadata::load(call.txn, path).await?.ok_or(Error::Absent)?;
     let latest = metadata.versions.get(&metadata.current).ok_or(Error::Absent)?;
     check_cas(cas, &config, &metadata)?;
-    if !latest.is_readable(call.now) {
+    if !latest.is_readable(metadata.time(call.now)) {
         let shown = Response::data(metadata.version_json(metadata.current, latest));
         return Ok(Response { absent: true, ..shown });
     }
@@ -114,12 +114,13 @@ pub(super) async fn recover(call: Call<'_>, source: &str, snapshot: &mut dyn Mou
 /// Returns whether the latest version at the path of a recovery is neither deleted nor destroyed.
 pub(super) async fn has_readable_version(call: Call<'_>) -> Result<bool> {
     let metadata = Metadata::load(call.txn, call.path.strip_prefix("data/").unwrap_or_default()).await?;
-    Ok(metadata.is_some_and(|own| own.versions.get(&own.current).is_some_and(|latest| latest.is_readable(call.now))))
+    Ok(metadata
+        .is_some_and(|own| own.versions.get(&own.current).is_some_and(|latest| latest.is_readable(own.time(call.now)))))
 }
 
 /// Returns the data of the latest version, unless that is deleted or destroyed.
 async fn load_latest(txn: &mut dyn MountTxn, path: &str, metadata: &Metadata, now: UnixTime) -> Result<Option<Value>> {
-    match metadata.versions.get(&metadata.current).is_some_and(|latest| latest.is_readable(now)) {
+    match metadata.versions.get(&metadata.current).is_some_and(|latest| latest.is_readable(metadata.time(now))) {
         true => record::load_data(txn, path, metadata.current).await.map(Some),
         false => Ok(None),
     }
@@ -144,7 +145,7 @@ impl StoredVersion {
         };
         plant!("reads-version-before" if asked < Some(1), let number = number.saturating_sub(1).max(1));
         let version = metadata.versions.remove(&number).ok_or(Error::Absent)?;
-        let record = match version.is_readable(call.now) {
+        let record = match version.is_readable(metadata.time(call.now)) {
             true => Some(record::load_encoded_data(call.txn, path, number).await?),
             false => None,
         };

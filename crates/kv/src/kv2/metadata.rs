@@ -99,7 +99,9 @@ pub(super) async fn list(call: Call<'_>, folder: &str) -> Result<Response> {
 
 async fn is_latest_deleted(txn: &mut dyn MountTxn, folder: &str, name: &str, now: UnixTime) -> Result<bool> {
     let found = Metadata::load(txn, &format!("{folder}{name}")).await?;
-    Ok(found.is_some_and(|found| found.versions.get(&found.current).is_some_and(|latest| latest.is_deleted(now))))
+    Ok(found.is_some_and(|found| {
+        found.versions.get(&found.current).is_some_and(|latest| latest.is_deleted(found.time(now)))
+    }))
 }
 
 /// Lists keys and folders, with the metadata of each key.

@@ -157,6 +157,11 @@ impl Metadata {
         })
     }
 
+    /// Returns the time by which deletions are judged. This node's clock may be behind that of the node that has deleted.
+    pub fn time(&self, now: UnixTime) -> UnixTime {
+        now.max(self.updated)
+    }
+
     /// Returns the metadata of a version as JSON.
     pub fn version_json(&self, number: u64, version: &Version) -> Value {
         json!(self.version_metadata(number, version))

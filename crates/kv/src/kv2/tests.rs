@@ -131,6 +131,18 @@ fn check_and_set() {
 }
 
 #[test]
+fn a_deletion_holds_at_a_node_whose_clock_is_behind() {
+    let mut mount = mount();
+    put(&mut mount, "a", json!({"k": 1}));
+    let earlier = mount.now;
+    advance_clock(&mut mount, 1);
+    mount.run(Operation::Delete, "data/a", json!({})).unwrap();
+    mount.now = earlier;
+    assert!(mount.read("data/a", json!({})).unwrap().absent);
+    assert!(mount.run(Operation::Patch, "data/a", json!({"data": {"k": 2}})).unwrap().absent);
+}
+
+#[test]
 fn a_deleted_version_is_404_with_its_metadata() {
     let mut mount = mount();
     let made = current_time_text(&mount);

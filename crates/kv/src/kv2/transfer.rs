@@ -246,7 +246,7 @@ impl Transfer<'_> {
             if *number != metadata.current || !self.allows(Operation::Read, &path, &json!({})) {
                 self.require(Operation::Read, path, json!({ "version": number.to_string() }))?;
             }
-            if version.is_deleted(self.now) {
+            if version.is_deleted(metadata.time(self.now)) {
                 self.require(Operation::Update, location.api_path("undelete"), json!({ "versions": [number] }))?;
             }
         }
@@ -263,7 +263,8 @@ impl Transfer<'_> {
                 body["options"] = json!({ "cas": written });
                 self.require(operation, path.clone(), body)?;
             }
-            let is_deleted = metadata.versions.get(number).is_some_and(|version| version.is_deleted(self.now));
+            let is_deleted =
+                metadata.versions.get(number).is_some_and(|version| version.is_deleted(metadata.time(self.now)));
             if is_deleted && !self.allows(Operation::Delete, &path, &json!({})) {
                 self.require(Operation::Update, destination.api_path("delete"), json!({ "versions": [number] }))?;
             }

@@ -122,6 +122,7 @@ impl AcmeAccount {
 fn enable_acme(name: &str, eab_policy: &str) -> Vec<Request> {
     let mut requests = create_ca(name, json!({ "allow_any_name": true, "require_cn": false }));
     let mut settings = json!({ "enabled": true, "max_ttl": 36_000, "eab_policy": eab_policy, "challenge_permitted_ip_ranges": [HOST] });
+    settings["default_directory_policy"] = "sign-verbatim".into();
     settings["dns_resolver"] = format!("{HOST}:{DNS_PORT}").into();
     requests.push(post(format!("{name}/config/cluster"), json!({ "path": format!("{ORIGIN}/v1/{name}") })));
     requests.push(post(format!("{name}/config/acme"), settings));
