@@ -76,7 +76,7 @@ await runCases({
     await tab(page, "Data");
     await confirm(page, "Delete this version");
     await text(page, "This version is deleted.");
-    await offers(page, tabs);
+    await offers(page, ["Data", "Versions", "Metadata"]);
   },
 
   async "the console and the server choose the same rule"(page) {

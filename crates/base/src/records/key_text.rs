@@ -172,6 +172,7 @@ mod tests {
         4c sys/expire/due
         4d sys/expire/retry
         4e sys/expire/token
+        4f sys/token/path
         50 core/settings
         60 identity/entity
         61 identity/entity-name

@@ -130,7 +130,6 @@ pub struct StoredLockouts {
     names: Vec<(String, String, Duration)>,
 }
 
-#[cfg_attr(madsim, expect(dead_code, reason = "madsim's build has no migration"))]
 impl StoredLockouts {
     pub fn new(at: UnixTime) -> StoredLockouts {
         StoredLockouts { at, names: Vec::new() }
