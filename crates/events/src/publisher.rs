@@ -33,7 +33,8 @@ pub(crate) async fn run(core: WeakCore, queue: Arc<Queue>) {
         drop(strong);
         tokio::time::sleep(PAUSE + PAUSE_PER_SUBSCRIBER * queue.subscribers() as u32).await;
         if !queue.has_changes() {
-            let _ = tokio::time::timeout(next_heartbeat.saturating_duration_since(Instant::now()), queue.changed.notified()).await;
+            let left = next_heartbeat.saturating_duration_since(Instant::now());
+            let _ = tokio::time::timeout(left, queue.changed.notified()).await;
         }
     }
 }

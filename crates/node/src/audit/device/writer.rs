@@ -184,10 +184,11 @@ impl Writer {
                 }
                 Err(error) => {
                     self.shared.metrics.add(Metric::AuditWriteFailures, 1);
+                    // The requests that lose their votes read the reason at once.
+                    self.shared.mark_failed(error.to_string());
                     for line in &mut batch {
                         line.ack = None;
                     }
-                    self.shared.mark_failed(error.to_string());
                     if self.shared.lock().closed {
                         return;
                     }
