@@ -4,10 +4,11 @@ use holdfast_backup::Backups;
 use holdfast_core::api::BuiltinRows;
 use holdfast_core::feature::Feature;
 use holdfast_events::Events;
+use holdfast_reports::Reports;
 
 /// Returns the features for one node.
 pub fn all() -> Vec<Box<dyn Feature>> {
-    vec![Box::new(Backups::default()), Box::new(Events::default())]
+    vec![Box::new(Backups::default()), Box::new(Events::default()), Box::new(Reports::default())]
 }
 
 /// Returns the rows that the server serves itself, for code that runs without a server.

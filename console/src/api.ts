@@ -1,6 +1,7 @@
 // The server's HTTP API. Only this file has the token.
 
 import { isAboutOwnToken, namespacePath, namespaces, policyPrefix } from "./namespace";
+import { forgetToken, keepToken } from "./waiting";
 
 let token = "";
 
@@ -23,8 +24,11 @@ export class ApiError extends Error {
     readonly request: { operation: string; path: string },
     // An error can have data: the answer for a deleted version names the version.
     readonly data?: unknown,
+    // For a request that needs approval: sends it again, so that it waits.
+    readonly askForApproval?: () => Promise<void>,
   ) {
-    super(errors.map(plain).join("; ") || `the server answered with status ${status}`);
+    const message = errors.map(plain).join("; ") || `the server answered with status ${status}`;
+    super(askForApproval ? "This needs approval, and was not done." : message);
   }
 }
 
@@ -92,6 +96,7 @@ export function restoreSession(): void {
 
 export function signOut(): void {
   token = "";
+  forgetToken();
   withStorage((storage) => storage.removeItem(STORED_TOKEN));
 }
 
@@ -105,7 +110,8 @@ function withStorage<T>(use: (storage: Storage) => T): T | undefined {
 }
 
 export function isDenied(error: unknown): error is ApiError {
-  return error instanceof ApiError && error.status === 403;
+  // A page must not hide what an approval would show.
+  return error instanceof ApiError && error.status === 403 && !error.askForApproval;
 }
 
 async function reportIfEnded(): Promise<void> {
@@ -151,13 +157,15 @@ interface Options {
 // Paths that the pages before the sign-in use. Only the root has them.
 const OF_CLUSTER = /^sys\/(init|seal-status|unseal|replication\/dr\/status)$/;
 
+const APPROVAL = "X-Holdfast-Approval";
+
 // The operation of each HTTP method, as `sys/policies/explain` names it.
 const OPERATIONS: Record<string, string> = { GET: "read", DELETE: "delete", PATCH: "patch" };
 
 export async function send(
   method: string,
   path: string,
-  options: Options & { body?: BodyInit; mediaType?: string } = {},
+  options: Options & { body?: BodyInit; mediaType?: string; mayWait?: boolean } = {},
 ): Promise<Response> {
   // The browser would resolve these segments, and send the request to another path.
   if (/(^|\/)\.\.?(\/|$)/.test(path)) throw new Error("A name must not be one or two dots.");
@@ -168,6 +176,8 @@ export async function send(
   if (namespace) headers["X-Vault-Namespace"] = String.fromCharCode(...new TextEncoder().encode(namespace));
   if (options.mediaType) headers["Content-Type"] = options.mediaType;
   if (options.wrapTtl) headers["X-Vault-Wrap-TTL"] = options.wrapTtl;
+  // Otherwise each look at a page could leave a request for others to approve.
+  if (!options.mayWait) headers[APPROVAL] = "never";
   const signal = options.timeout ? AbortSignal.timeout(options.timeout) : undefined;
   const sent = fetch(address(path, options.query ?? {}), { method, headers, body: options.body, signal });
   const response = await sent.catch(() => {
@@ -183,7 +193,14 @@ export async function send(
     answer = { errors: [text.slice(0, 300)] };
   }
   const operation = options.query?.list ? "list" : (OPERATIONS[method] ?? "write");
-  throw new ApiError(response.status, answer.errors ?? [], { operation, path }, answer.data);
+  const ask = async () => {
+    const again = await send(method, path, { ...options, namespace, mayWait: true });
+    if (!again.headers.has(APPROVAL)) throw new Error("The request has run at once: it needs no approval any more.");
+    const { accessor, token: wrapping } = (await again.json()).wrap_info;
+    keepToken(accessor, wrapping);
+  };
+  const mayAsk = response.headers.has(APPROVAL) ? ask : undefined;
+  throw new ApiError(response.status, answer.errors ?? [], { operation, path }, answer.data, mayAsk);
 }
 
 export async function call<T = Answer["data"]>(

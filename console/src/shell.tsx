@@ -16,12 +16,14 @@ import { type Location, link, useLocation } from "./location";
 import { readMounts } from "./mounts";
 import { policyPrefix } from "./namespace";
 import { type Account, AccountPage, useAccount } from "./pages/account";
+import { Approvals } from "./pages/approvals";
 import { Cluster } from "./pages/cluster";
 import { Explain } from "./pages/explain";
 import { Leases } from "./pages/leases";
 import { Mounts } from "./pages/mounts";
 import { Namespaces } from "./pages/namespaces";
 import { Policies } from "./pages/policies";
+import { REPORT_PATHS, Reports } from "./pages/reports";
 import { type Replication, Sites } from "./pages/sites";
 import { Snapshots } from "./pages/snapshots";
 import { Tokens } from "./pages/tokens";
@@ -45,6 +47,8 @@ const MENU: Record<string, MenuEntry[]> = {
     ["policies", "Policies", "shield", ["sys/policies/acl/"]],
     ["explain", "Explain access", "question", ["sys/policies/explain", "sys/policies/who"]],
     ["tokens", "Tokens", "ticket", ["auth/token/accessors/", "auth/token/create"]],
+    ["approvals", "Approvals", "check", ["sys/control-group/authorize"]],
+    ["reports", "Reports", "file", REPORT_PATHS],
   ],
   Operations: [
     ["cluster", "Cluster", "servers", ["sys/storage/raft/configuration"]],
@@ -110,7 +114,9 @@ function Frame({ at, ...props }: Props & { at: Location }) {
   }, [JSON.stringify(at)]);
   const group = ([title, entries]: [string, MenuEntry[]]) => {
     if (title === "Operations" && at.namespace) return null;
-    const shown = entries.filter(([page]) => pages.error || pages.value?.includes(page));
+    // Each person can be a requester.
+    const isOpen = (page: string) => pages.value?.includes(page) || (page === "approvals" && account.value?.entity_id);
+    const shown = entries.filter(([page]) => pages.error || isOpen(page));
     return shown.length === 0 ? null : (
       <div key={title}>
         <small>{title}</small>
@@ -191,6 +197,10 @@ function Page({ at, account, ...props }: Props & { at: Location; account: Loaded
       return <Policies at={at} />;
     case "explain":
       return <Explain at={at} />;
+    case "approvals":
+      return <Approvals at={at} />;
+    case "reports":
+      return <Reports at={at} />;
     case "tokens":
       return <Tokens at={at} own={account.value?.accessor} />;
     case "leases":

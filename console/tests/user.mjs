@@ -142,7 +142,11 @@ export async function check(page, name) {
 export async function runCases(cases) {
   const words = process.argv.slice(2);
   const browser = await launch();
-  const context = await browser.newContext({ permissions: ["clipboard-read", "clipboard-write"] });
+  const context = await browser.newContext({
+    permissions: ["clipboard-read", "clipboard-write"],
+    // The browser has no option for the CA of a test.
+    ignoreHTTPSErrors: true,
+  });
   context.setDefaultTimeout(Number(PATIENCE));
   let failed = 0;
   for (const [name, run] of Object.entries(cases)) {

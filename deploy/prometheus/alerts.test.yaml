@@ -466,6 +466,21 @@ tests:
               description: "That of 0.0.0.0:8200 on vault-1:8200 ends within a week. Then no client connects."
               runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/clients-get-errors.html#tls-handshakes-fail"
 
+  - name: a CA's last 30 days
+    interval: 1m
+    input_series:
+      - { series: 'vault_secrets_pki_issuer_expiry_time{instance="a", job="vault", mount_point="pki/", issuer="root"}', values: "2592600x30" }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: VaultCAEnds }
+      - eval_time: 15m
+        alertname: VaultCAEnds
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, job: vault, mount_point: pki/, issuer: root }
+            exp_annotations:
+              summary: "A CA ends soon"
+              description: "The issuer root of pki/ ends within 30 days, and its certificates with it."
+              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/reports.html#what-expires-soon"
+
   - name: lost lines of the log
     interval: 1m
     input_series:

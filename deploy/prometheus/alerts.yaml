@@ -264,6 +264,15 @@ groups:
           description: "That of {{ $labels.listener }} on {{ $labels.instance }} ends within a week. Then no client connects."
           runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/clients-get-errors.html#tls-handshakes-fail'
 
+      - alert: VaultCAEnds
+        expr: vault_secrets_pki_issuer_expiry_time - time() < 30 * 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: "A CA ends soon"
+          description: "The issuer {{ $labels.issuer }} of {{ $labels.mount_point }} ends within 30 days, and its certificates with it."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/reports.html#what-expires-soon'
+
       - alert: VaultReloadFailed
         expr: vault_core_reload_failed == 1
         labels:

@@ -109,7 +109,7 @@ fn run_and_check(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &
     let driver = Driver::new(hands, patient);
     let load = driver.run(report.clone());
     let end = catch_unwind(AssertUnwindSafe(|| world.run(load)));
-    let RunHistory { mut violations, ops, access_ops: acts, rounds, leases: loans, subscribers, secrets } =
+    let RunHistory { mut violations, ops, access_ops: acts, rounds, leases: loans, subscribers, approvals, secrets } =
         report.take();
     match end {
         Ok(Ok(())) => drop(world),
@@ -160,6 +160,7 @@ fn run_and_check(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &
         access_ops: acts,
         rounds,
         subscribers,
+        approvals,
         events,
         leases: loans,
         accounts,

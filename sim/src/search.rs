@@ -66,7 +66,8 @@ const PLAIN_RUNS: &str = "scripts";
 const FOLDERS_MAX: usize = 5;
 
 /// Jobs that no script can give work, with the reasons.
-const JOBS_WITHOUT_SCRIPT: [(&str, &str); 2] = [
+const JOBS_WITHOUT_SCRIPT: [(&str, &str); 3] = [
+    ("last_uses", "its records only note uses, and no request depends on them"),
     ("migrate_aliases", "it converts records of an older release"),
     ("index_token_paths", "it indexes the tokens of an older release"),
 ];

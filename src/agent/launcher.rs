@@ -137,7 +137,10 @@ async fn provide_token(
 }
 
 fn client_of(shared: &AgentContext, login: &Login) -> Client {
-    shared.client.with(|config| config.token = login.token.clone())
+    shared.client.with(|config| {
+        config.token = login.token.clone();
+        config.never_ask_for_approval();
+    })
 }
 
 /// A path, and its latest answer.

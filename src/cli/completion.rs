@@ -236,7 +236,7 @@ mod tests {
             ("vault -format=json pri", "print"),
             ("vault -detailed pri", "print"),
             ("vault kv get secret/", ""),
-            ("vault nothing ", "agent audit auth"),
+            ("vault nothing ", "access agent approval"),
         ] {
             let got = local_candidates(line, None).0.join(" ");
             match line {

@@ -3,10 +3,11 @@
 use http::Method;
 
 use super::env::{Brand, Env};
-use super::output::Format;
+use super::output::{self, Format};
 use super::{Failure, progress, token_helper};
 use crate::client::api::optional_secret;
 use crate::client::{ApiError, ApiRequest, ApiResponse, ApiSecret, Client, ClientConfig, ClientError};
+use holdfast_base::limits::approvals;
 use holdfast_base::runtime::Runtime;
 use holdfast_outbound::Proxies;
 use holdfast_outbound::TlsSetupError;
@@ -212,7 +213,18 @@ impl Context {
         request: ApiRequest,
     ) -> Result<Result<ApiResponse, ClientError>, Failure> {
         self.check_dry_run(client, &request)?;
-        Ok(progress::with_spinner(WAITING, client.send(request)).await)
+        let answer = progress::with_spinner(WAITING, client.send(request)).await;
+        // No command may report a success, or go on with its next step.
+        if let Some(waiting) = answer.as_ref().ok().filter(|it| it.headers.contains_key(approvals::HEADER)) {
+            let token = ApiSecret { warnings: None, ..waiting.secret().unwrap_or_default() };
+            match self.field().filter(|field| !field.starts_with("wrapping_")) {
+                // A script would take the standard output for the field's value.
+                Some(_) => output::print_error(&output::format_secret(&token)),
+                None => drop(output::print_secret(self, &token)?),
+            }
+            return Err(Failure::server(NEEDS_APPROVAL));
+        }
+        Ok(answer)
     }
 
     /// Like [`Context::send`], for an answer that continues without end, see [`Client::follow`].
@@ -274,6 +286,9 @@ impl Context {
         self.global.output_curl_string || self.global.output_policy
     }
 }
+
+const NEEDS_APPROVAL: &str = "the request has not run, because it needs approval. Its approvers find it with `approval list`. \
+                              Afterwards, run it with `unwrap WRAPPING_TOKEN`.";
 
 /// Returns the name in the form of the API; `None` for the root namespace.
 pub(super) fn normalize_namespace(name: &str) -> Option<String> {

@@ -30,7 +30,8 @@ pub enum Format {
     Csv,
 }
 
-pub const SPECIAL_FORMATS: &str = "Only \"kv get\" supports -format=env, and only \"audit query\" -format=csv.";
+pub const SPECIAL_FORMATS: &str =
+    "Only \"kv get\" supports -format=env, and only commands that print rows, such as \"report\", -format=csv.";
 
 impl Format {
     pub fn parse(name: &str) -> Result<Format, Failure> {
@@ -115,6 +116,11 @@ pub fn print_secret(context: &Context, secret: &ApiSecret) -> Outcome {
         }
         _ => print_envelope(context, secret),
     }
+}
+
+/// Returns an answer as a table.
+pub fn format_secret(secret: &ApiSecret) -> String {
+    table::format_key_values(&table::secret_rows(secret))
 }
 
 fn print_envelope(context: &Context, secret: &ApiSecret) -> Outcome {

@@ -125,9 +125,9 @@ pub struct RaftPeer {
 }
 
 impl Client {
-    /// Sends a read. Returns `None` for a 404 without data or warnings.
+    /// Sends a read that is a step of a larger task. Returns `None` for a 404 without data or warnings.
     pub async fn logical(&self, request: ApiRequest) -> Result<Option<ApiSecret>, ClientError> {
-        optional_secret(self.send(request).await)
+        optional_secret(self.send(ApiRequest { never_waits: true, ..request }).await)
     }
 
     /// Reads `sys/seal-status`.

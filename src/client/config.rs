@@ -68,6 +68,11 @@ impl ClientConfig {
         ClientConfig { address: address.into(), ..ClientConfig::default() }
     }
 
+    /// Gets a refusal for a request that needs approval. Nobody would run it later, and each attempt would add one.
+    pub(crate) fn never_ask_for_approval(&mut self) {
+        self.headers.push((holdfast_base::limits::approvals::HEADER.into(), "never".into()));
+    }
+
     /// Reads the client's variables. `get("ADDR")` must return the full name and the value of the variable that applies
     /// (see [`crate::cli::env`]). Errors name the variable.
     pub fn from_env(get: impl Fn(&str) -> Option<(String, String)>) -> Result<ClientConfig, String> {

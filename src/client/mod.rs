@@ -68,6 +68,8 @@ pub struct ApiRequest {
     pub once: bool,
     /// Whether the answer may have a body that is not JSON.
     pub takes_any: bool,
+    /// Whether the request is refused if it needs approval, because nobody would run it later.
+    pub never_waits: bool,
 }
 
 impl ApiRequest {
@@ -78,6 +80,7 @@ impl ApiRequest {
             query: Vec::new(),
             body: None,
             merge_patch: false,
+            never_waits: false,
             anonymous: false,
             once: false,
             takes_any: false,
@@ -338,6 +341,9 @@ impl Client {
         }
         if config.policy_override {
             add("X-Vault-Policy-Override", "true".to_string());
+        }
+        if request.never_waits {
+            add(holdfast_base::limits::approvals::HEADER, "never".to_string());
         }
         if request.merge_patch {
             add("Content-Type", "application/merge-patch+json".to_string());

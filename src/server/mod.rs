@@ -323,7 +323,8 @@ impl Node {
         self.raft.transport().decline(MessageKind::Forward);
         let leave = OptionFuture::from(self.registration.take().map(registration::Registration::leave));
         tokio::join!(self.http.shutdown(DRAIN), self.forwards.drain(DRAIN), leave);
-        tokio::join!(self.core.drain_audit(AUDIT_DRAIN), flush_before_exit(&self.core, writer));
+        let features = tokio::time::timeout(AUDIT_DRAIN, self.core.stop_features());
+        let _ = tokio::join!(self.core.drain_audit(AUDIT_DRAIN), flush_before_exit(&self.core, writer), features);
         self.journal.stop().await;
         for task in &self.tasks {
             task.abort();

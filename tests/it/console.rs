@@ -1,9 +1,12 @@
 //! The console in a real browser, as a user sees it.
 
-use std::process::Command;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
 
 use crate::engines::database::Postgres;
+use crate::support::bucket::MockBucket;
 use crate::support::cloud::Moto;
+use crate::support::cluster::STATIC_SEAL;
 use crate::support::ports::Ports;
 use crate::support::programs::lacks;
 use crate::support::{Cluster, ExtraConfig, Node, poll_until, root};
@@ -107,6 +110,35 @@ fn a_user_creates_a_cluster() {
     let cluster = Cluster::start(1, &ExtraConfig { top: "ui = true".into(), ..ExtraConfig::default() });
     let output = person.env("VAULT_ADDR", cluster.nodes[0].address()).output().expect("node");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn three_people_approve_and_an_auditor_gets_answers() {
+    run("tests/governance.mjs", "-dev", &[]);
+}
+
+#[test]
+fn a_node_with_tls_an_auto_seal_a_bucket_and_a_directory_is_operated() {
+    needs!("slapd");
+    let Some(mut person) = browser("tests/production.mjs") else { return };
+    let mut cluster =
+        Cluster::prepare(1, &ExtraConfig { top: format!("ui = true\n{STATIC_SEAL}"), ..ExtraConfig::default() });
+    let ((port, ca), mut ports) = (cluster.add_tls_listener(), Ports::reserve());
+    let (bucket, directory) = (MockBucket::start(ports.next()), crate::logins::openldap::Directory::start());
+    let node = &mut cluster.nodes[0];
+    node.start();
+    person.env("VAULT_ADDR", format!("https://127.0.0.1:{port}")).env("NODE_EXTRA_CA_CERTS", ca);
+    person.env("NODE", node.pid().to_string()).env("LDAP_URL", directory.url());
+    person.env("SCHEDULE", bucket.schedule("6h", "0").to_string());
+    let mut script = person.stdout(Stdio::piped()).spawn().expect("node");
+    for line in BufReader::new(script.stdout.take().expect("a pipe")).lines().map_while(Result::ok) {
+        if line == "the outage was seen" {
+            node.wait_for_exit(30);
+            node.start();
+        }
+    }
+    assert!(script.wait().expect("its end").success(), "{}", node.log());
+    assert!(!bucket.names("", ".snap").is_empty());
 }
 
 /// Returns the command that runs a script of `console/` in a browser, or `None` if its programs are missing.

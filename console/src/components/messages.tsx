@@ -1,9 +1,10 @@
 // Successes, errors, and the sign that something is loading.
 
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { isDenied, isSignedIn } from "../api";
+import { ApiError, isDenied, isSignedIn } from "../api";
 import { time } from "../format";
-import type { Action, Loaded } from "../hooks";
+import { type Action, type Loaded, useAction } from "../hooks";
+import { link } from "../location";
 import { Button } from "./controls";
 import { Denial } from "./denial";
 
@@ -23,10 +24,28 @@ export function Messages({ done, error, run }: Partial<Action>) {
           <p>{error.message}</p>
           {request && key !== explained && <Button label="Why was this denied?" onClick={() => setExplained(key)} />}
           {request && key === explained && <Denial request={request} />}
+          {error instanceof ApiError && error.askForApproval && <AskForApproval ask={error.askForApproval} />}
         </div>
       )}
       {done && <p class="message good">{done}</p>}
     </div>
+  );
+}
+
+function AskForApproval({ ask }: { ask: () => Promise<void> }) {
+  const action = useAction();
+  const [asked, setAsked] = useState<unknown>();
+  if (asked === ask)
+    return (
+      <p>
+        The request waits. Run it from <a href={link("approvals/")}>Approvals</a> when it is approved.
+      </p>
+    );
+  return (
+    <>
+      <Button label="Ask for approval" onClick={() => action.run(() => ask().then(() => setAsked(() => ask)))} />
+      {action.error && <p>{action.error.message}</p>}
+    </>
   );
 }
 

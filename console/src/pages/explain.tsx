@@ -107,6 +107,7 @@ async function withEntityId(question: Data): Promise<Data> {
 }
 
 interface Holder {
+  namespace: string;
   kind: string;
   name: string;
   path: string;
@@ -143,7 +144,7 @@ function HolderTable({ path, operation }: { path: string; operation: string }) {
   });
   const row = (it: Holder) => [
     <span key="name" title={it.path}>
-      {(it.kind === "entity" && entities.all.find((name) => name.endsWith(` (${it.name})`))) || it.name}
+      {(it.kind === "entity" && entities.all.find((name) => name.endsWith(` (${it.name})`))) || it.namespace + it.name}
     </span>,
     it.kind.replaceAll("_", " "),
     [...it.operations, ...it.conditional_operations.map((name) => `${name} (conditional)`)].join(", "),

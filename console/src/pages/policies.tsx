@@ -16,6 +16,7 @@ import { go, type Link, type Location, link } from "../location";
 import { readMounts } from "../mounts";
 import { usePermissions } from "../permissions";
 import { ExplainForm, Holders } from "./explain";
+import { DeletedPolicies, PolicyHistory } from "./policy-history";
 
 const TRAIL: Link[] = [["Policies", link("policies/")]];
 
@@ -46,6 +47,7 @@ function PolicyList() {
           row={(name) => [<NameLink key="name" base="policies/" name={name} />]}
         />
       </Card>
+      <DeletedPolicies />
     </>
   );
 }
@@ -174,6 +176,9 @@ function Policy({ name }: { name: string }) {
               <Card title="Try a request" about="For a token with only these rules. You need not save them first.">
                 <ExplainForm draft={text} />
               </Card>
+            )}
+            {permissions.allows("read", `sys/policies/history/${name}`) && (
+              <PolicyHistory key={toText(found.value)} name={name} onUse={canWrite ? setEdit : undefined} />
             )}
             <Holders />
           </div>

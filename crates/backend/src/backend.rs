@@ -13,7 +13,7 @@ use crate::intent::ErasedAccounts;
 use crate::lease::ErasedLeases;
 use crate::logical::endpoint::EndpointInfo;
 use crate::logical::{Error, Operation, Request, Response, Result};
-use crate::objects::{ObjectKind, Objects, StoredRecord};
+use crate::objects::{CredentialSource, ObjectKind, Objects, StoredRecord};
 use crate::policy::aliases::{ObjectNames, PathAlias};
 use crate::{
     Accounts, BoxResult, Call, ExternalContext, ExternalIntent, ExternalResult, Leases, Logins, MountTxn, RecordWrite,
@@ -118,6 +118,8 @@ pub struct Description<'a> {
     pub unnamed_records: &'static [&'static str],
     /// Returns the objects of a record whose names or parts `named_records` cannot give.
     pub split_record: fn(&StoredRecord<'_>) -> Option<Objects>,
+    /// The credentials that the reports show.
+    pub credentials: &'static [CredentialSource],
     /// Converts a mount in a snapshot of Vault or OpenBao; `None` leaves such mounts out.
     pub importer: Option<&'static dyn Importer>,
     /// The objects that `migrate from-server` and `migrate compare` read; none leaves such mounts out.
@@ -148,6 +150,7 @@ impl Description<'_> {
         named_records: &[],
         unnamed_records: &[],
         split_record: |_| None,
+        credentials: &[],
         importer: None,
         migrated_objects: &[],
     };

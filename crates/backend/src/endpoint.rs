@@ -144,7 +144,8 @@ pub fn admit<'a, F>(
     }
     let is_action = target == RequestTarget::Action;
     let warnings = if is_action { Vec::new() } else { resolve_blanks(row.fields, &mut admitted)? };
-    if (target != RequestTarget::Object || served.replaces) && has_defaults(row.fields) {
+    let is_question = request.operation == Operation::Read && row.find_handler(Operation::Update).is_none();
+    if (target != RequestTarget::Object || served.replaces || is_question) && has_defaults(row.fields) {
         admitted.to_mut().defaults = row.fields;
     }
     Ok((admitted, warnings))

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::Description;
+use crate::{BoxResult, Description, MountTxn};
+use holdfast_base::runtime::UnixTime;
 
 use ObjectKind::{
     AuditDevices, Certificates, Credentials, DefaultIssuers, Entities, Groups, Issuers, KeyVersions, Leases, Mounts,
@@ -81,6 +82,50 @@ pub struct Objects(pub BTreeMap<Object, Digest>);
 /// The rows of [`Description::named_records`] that all backends have.
 const COMMON_NAMES: &[(&str, ObjectKind, &str)] =
     &[("rotation/", RotatedPasswords, "config"), ("role/", Roles, "role/"), ("roles/", Roles, "roles/")];
+
+impl Description<'_> {
+    /// Returns the folders of the roles' records, each with its path in the API.
+    pub fn role_folders(&self) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
+        let own = self.named_records;
+        let common = COMMON_NAMES.iter().filter(move |(start, ..)| own.iter().all(|(named, ..)| named != start));
+        own.iter().chain(common).filter(|(_, kind, _)| *kind == Roles).map(|(start, _, path)| (*start, *path))
+    }
+}
+
+/// The records of a backend that hold certificates or other credentials, for the reports.
+#[derive(Clone, Copy)]
+pub struct CredentialSource {
+    /// The start of the keys. Unless it ends with a slash, it is the key of one record.
+    pub start: &'static str,
+    pub kind: CredentialKind,
+    pub read: CredentialReader,
+}
+
+/// Returns the credentials in the record with this key that are not revoked. The map is [`StoredRecord::role_names`].
+pub type CredentialReader =
+    for<'a> fn(&'a mut dyn MountTxn, &'a str, &'a BTreeMap<String, String>) -> BoxResult<'a, Vec<Credential>>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CredentialKind {
+    Authority,
+    Certificate,
+    SecretId,
+}
+
+#[derive(Debug, Default)]
+pub struct Credential {
+    /// The path in the mount whose list shows the credential. Only a caller who may list it sees the credential in a report.
+    pub folder: String,
+    /// Its name in that list.
+    pub name: String,
+    /// A hint for people, such as the subject of a certificate.
+    pub label: String,
+    pub expires: Option<UnixTime>,
+    /// The id of the entity that has created it; empty if that is unknown.
+    pub creator: String,
+    /// The path in the mount and the fields of the write that ends it.
+    pub revocation: Option<(String, Value)>,
+}
 
 /// A decrypted record of a mount.
 pub struct StoredRecord<'a> {

@@ -31,7 +31,7 @@ pub enum Error {
     #[error("{error}")]
     With {
         error: Box<Error>,
-        /// The headers about rate limits.
+        /// The headers about rate limits or approvals.
         headers: Vec<(&'static str, String)>,
     },
     /// 413.

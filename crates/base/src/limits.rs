@@ -1,6 +1,7 @@
 //! The limits that several modules share. Unless it says otherwise, each is a maximum.
 
 pub mod agent;
+pub mod approvals;
 pub mod fields;
 pub mod http;
 pub mod tenant;

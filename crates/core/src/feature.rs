@@ -24,6 +24,11 @@ pub trait Feature: Any + Send + Sync {
     /// Runs once, before the node serves. Keep only [`Core::downgrade`], or the core would never be dropped.
     fn start(&self, _core: &Core) {}
 
+    /// Runs at an orderly stop, after the last request. The node stops after a few seconds anyway.
+    fn stop<'a>(&'a self, _core: &'a Core) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
+
     /// Returns the jobs of the active node in `term`. A DR secondary and a rehearsal run none. If one job ends, all do.
     fn jobs<'a>(&self, _core: &'a Core, _term: u64) -> Vec<BoxFuture<'a, ()>> {
         Vec::new()
@@ -69,6 +74,10 @@ impl Core {
     pub fn feature<F: Feature>(&self) -> &F {
         let mut features = self.features.iter().map(|feature| &**feature as &dyn Any);
         features.find_map(<dyn Any>::downcast_ref).expect("a feature of this core")
+    }
+
+    pub async fn stop_features(&self) {
+        futures_util::future::join_all(self.features.iter().map(|feature| feature.stop(self))).await;
     }
 
     pub(crate) fn snapshots(&self) -> Result<&dyn Snapshots> {

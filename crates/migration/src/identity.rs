@@ -224,6 +224,7 @@ impl Conversion<'_> {
                     disabled: old.disabled,
                     aliases: aliases.into_iter().map(Alias::from).collect(),
                     groups: Vec::new(),
+                    temporary: Vec::new(),
                     merged: old.merged,
                     created: time(old.created),
                     updated: time(old.updated),

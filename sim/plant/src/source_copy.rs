@@ -34,6 +34,7 @@ const PLANTED: &[&str] = &[
     "crates/base/src/archive/",
     "crates/backup/src/",
     "crates/events/src/",
+    "crates/reports/src/",
 ];
 
 /// Code that chooses addresses outside the tests, such as the metadata service of a cloud. A bug there could send requests

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
+use super::support::histories;
 use crate::base::outcome::Violation;
 use crate::history::events::{AgentRecord, Audience, Subscription};
 
@@ -15,16 +16,12 @@ const SILENCE_MAX: u64 = 30 * SECOND;
 /// Three seconds, and the delay of the connection.
 const CACHE_LAG_MAX: u64 = 3 * SECOND + SECOND / 2;
 
-/// After a change with one of these words, two nodes may have different histories.
-const SECOND_HISTORY: [&str; 6] = ["restore", "recover", "rehearse", "roll", "undo", super::NEW_CLUSTER];
-
 /// After a change that begins with one of these words, a connection may be silent forever.
 const LOST_CONNECTION: [&str; 7] = ["crash", "power-cut", "stop", "start", "pause", "routes", "break"];
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let changes = || evidence.events.iter().filter(|event| event.kind == "world").skip(1);
-    let has_one_history = !evidence.sites.is_multi_site()
-        && !changes().any(|event| SECOND_HISTORY.iter().any(|word| event.text.contains(word)));
+    let has_one_history = histories::has_one_history(evidence);
     let (history, mut faults) = (&evidence.subscribers, Vec::new());
     for subscription in &history.subscriptions {
         let is_lost = changes().any(|event| {

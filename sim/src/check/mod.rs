@@ -13,6 +13,7 @@
 //! | `once` | I14: an answer is unwrapped once; n uses allow n requests | Herlihy 1991, section 3 | [`single_use`] |
 //! | `leases` | I12: an account at an outside service exists as long as its lease | Gray and Cheriton 1989 | [`leases`] |
 //! | `events` | a subscriber gets each permitted change or is closed, and no other; agents show changes in time | `docs/users/events.md` | [`events`] |
+//! | `approvals` | a controlled request runs only with its approvals, once, and not after its end; approvals stay | `docs/users/approvals.md` | [`approvals`] |
 //! | `leftovers` | I12, I13: the records of a deleted namespace, mount, token or lease are deleted too | `docs/protocol.md` | [`leftovers`] |
 //! | `mounts` | I5: a mount has exactly the data written since it was enabled | Herlihy and Wing 1990, section 3 | [`mounts`] |
 //! | `objects` | each object behaves like its model, also in refusals and empty answers | Herlihy and Wing 1990; Wing and Gong 1993 | [`objects`] |
@@ -45,6 +46,7 @@
 //! | `answers-in-time` | L3: each call on a healthy cluster gets an answer within its deadline | `docs/protocol.md` | [`liveness`] |
 
 pub mod acl;
+pub mod approvals;
 pub mod audit_log;
 pub mod backups;
 pub mod cas;
@@ -81,6 +83,7 @@ use crate::base::outcome::Violation;
 use crate::base::sites::SiteLayout;
 use crate::base::trace::Event;
 use crate::history::access::AccessOp;
+use crate::history::approvals::ApprovalRound;
 use crate::history::events::EventHistory;
 use crate::history::kv::KvOp;
 use crate::history::leases::{Account, LeaseRecord, Outage};
@@ -99,6 +102,7 @@ pub struct Evidence {
     pub rounds: Vec<ObjectRound>,
     /// The events that clients have subscribed to.
     pub subscribers: EventHistory,
+    pub approvals: Vec<ApprovalRound>,
     /// The events of the nodes and of the world, in order.
     pub events: Vec<Event>,
     /// Accounts that clients got with a lease.
@@ -147,6 +151,7 @@ pub const PROPERTIES: &[Property] = &[
     Property { name: "once", check: single_use::check },
     Property { name: "mounts", check: mounts::check },
     Property { name: "objects", check: objects::check },
+    Property { name: "approvals", check: approvals::check },
     Property { name: "events", check: events::check },
     Property { name: "no-internal-error", check: internal_errors::check },
     Property { name: "sealed-means-sealed", check: sealed::check },

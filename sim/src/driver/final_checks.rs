@@ -50,7 +50,8 @@ impl Driver {
             let has_other_tokens = self.has_generated_root
                 || self.has_had_accident
                 || self.dependencies.tokens.is_some()
-                || self.subscribers.is_some();
+                || self.subscribers.is_some()
+                || self.requesters.is_some();
             let is_alone = self.lease_workload.is_none() && self.objects.is_none() && !has_other_tokens;
             let failed = access.run_final_checks(&self.http, &self.members(), is_alone).await;
             self.violations.extend(failed.into_iter().map(|what| Violation::liveness("serves-again", what)));

@@ -45,12 +45,14 @@ use crate::cluster::http::HttpClient;
 use crate::cluster::{ClusterHandle, ProcessStatus, node_name};
 use crate::fault::damage_budget::DamageBudget;
 use crate::history::access::AccessOp;
+use crate::history::approvals::ApprovalRound;
 use crate::history::events::EventHistory;
 use crate::history::kv::KvOp;
 use crate::history::leases::LeaseRecord;
 use crate::history::objects::ObjectRound;
 use crate::scenario::{Scenario, Step};
 use crate::workload::access::AccessWorkload;
+use crate::workload::approvals::ApprovalWorkload;
 use crate::workload::events::EventWorkload;
 use crate::workload::kv::KvWorkload;
 use crate::workload::leases::LeaseWorkload;
@@ -76,6 +78,7 @@ pub struct RunHistory {
     /// Accounts that clients got with a lease.
     pub leases: Vec<LeaseRecord>,
     pub subscribers: EventHistory,
+    pub approvals: Vec<ApprovalRound>,
     /// Texts that no file, log or traffic may contain: unseal shares, the root token, and the mark of all values.
     pub secrets: Vec<String>,
 }
@@ -104,6 +107,7 @@ pub struct Driver {
     lease_workload: Option<LeaseWorkload>,
     objects: Option<ObjectWorkload>,
     subscribers: Option<EventWorkload>,
+    requesters: Option<ApprovalWorkload>,
     probe: Option<WriteProbe>,
     dependencies: dependencies::DependencyState,
     clients: Vec<JoinHandle<()>>,
@@ -172,6 +176,7 @@ impl Driver {
             lease_workload: None,
             objects: None,
             subscribers: None,
+            requesters: None,
             probe: None,
             dependencies: dependencies::DependencyState::default(),
             keys: InitKeys::default(),
@@ -207,6 +212,7 @@ impl Driver {
             access_ops: acts,
             rounds,
             leases: loans,
+            approvals: self.requesters.map(|load| load.history().clone()).unwrap_or_default(),
             subscribers: self.subscribers.map(|load| load.history().clone()).unwrap_or_default(),
             secrets,
         });
@@ -285,6 +291,9 @@ impl Driver {
         let shape = Some(self.scenario.load.events.clone()).filter(|shape| shape.subscribers + shape.agents > 0);
         self.subscribers = shape.map(|shape| EventWorkload::new(self.cluster.clone(), shape, &self.keys.token));
         self.clients.extend(self.subscribers.iter().flat_map(EventWorkload::start));
+        let count = Some(self.scenario.load.requesters).filter(|count| *count > 0);
+        self.requesters = count.map(|count| ApprovalWorkload::new(self.cluster.clone(), count, &self.keys.token));
+        self.clients.extend(self.requesters.iter().flat_map(ApprovalWorkload::start));
         Ok(())
     }
 
@@ -294,6 +303,7 @@ impl Driver {
         self.lease_workload.iter().for_each(LeaseWorkload::stop);
         self.objects.iter().for_each(ObjectWorkload::stop);
         self.subscribers.iter().for_each(EventWorkload::stop);
+        self.requesters.iter().for_each(ApprovalWorkload::stop);
         for client in std::mem::take(&mut self.clients) {
             if let Err(error) = client.await {
                 self.violations.push(Violation::harness(format!("a client failed: {error}")));

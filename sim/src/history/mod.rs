@@ -1,6 +1,7 @@
 //! The calls of the clients and their results. The workloads record them, and the checkers judge them.
 
 pub mod access;
+pub mod approvals;
 pub mod events;
 pub mod kv;
 pub mod leases;

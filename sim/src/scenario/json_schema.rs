@@ -47,6 +47,7 @@ pub fn json_schema() -> Value {
                     "keys": { "type": "integer", "minimum": 1, "default": 4 },
                     "read_percent": { "type": "integer", "minimum": 0, "maximum": 100, "default": 40 },
                     "cas_percent": { "type": "integer", "minimum": 0, "maximum": 100, "default": 20 },
+                    "requesters": { "type": "integer", "minimum": 0, "default": 0, "description": "clients whose writes need approvals" },
                     "subscribers": { "type": "integer", "minimum": 0, "default": 0, "description": "clients that subscribe to events" },
                     "agents": { "type": "integer", "minimum": 0, "default": 0, "description": "agents with a template and a cache" },
                     "shown_within": { "$ref": "#/$defs/duration" },

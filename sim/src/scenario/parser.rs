@@ -70,6 +70,7 @@ struct RawLoad {
     keys: Option<usize>,
     read_percent: Option<u64>,
     cas_percent: Option<u64>,
+    requesters: Option<usize>,
     subscribers: Option<usize>,
     agents: Option<usize>,
     shown_within: Option<Spanned<String>>,
@@ -160,6 +161,7 @@ impl Parser<'_> {
             cas_percent: raw.load.cas_percent.unwrap_or(20),
             pause_max: or(&raw.load.pause_max, "pause_max", 80)?,
             deadline: or(&raw.load.deadline, "deadline", 6000)?,
+            requesters: raw.load.requesters.unwrap_or(0),
             events: EventsConfig {
                 subscribers: raw.load.subscribers.unwrap_or(0),
                 agents: raw.load.agents.unwrap_or(0),

@@ -90,8 +90,18 @@ const HEAD: &[&str] = &[
     "old_version",
     "stalls",
 ];
-const LOAD: &[&str] =
-    &["clients", "keys", "policies", "mounts", "newest", "read_percent", "cas_percent", "subscribers", "agents"];
+const LOAD: &[&str] = &[
+    "clients",
+    "keys",
+    "policies",
+    "mounts",
+    "newest",
+    "read_percent",
+    "cas_percent",
+    "subscribers",
+    "agents",
+    "requesters",
+];
 const STEP: &[&str] = &["do", "times", "site", "who", "from", "to", "image", "for", "within", "steps", "as"];
 
 #[cfg(test)]

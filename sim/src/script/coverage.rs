@@ -52,6 +52,7 @@ const WITHOUT_SCRIPT: &[(&str, &[&str])] = &[
     (
         "it only computes an answer",
         &[
+            "POST sys/control-group/request",
             "POST sys/decode-token",
             "POST sys/events/check",
             "POST sys/internal/specs/openapi",

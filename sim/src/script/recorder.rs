@@ -249,8 +249,9 @@ impl DelaySource for Recorder {
             DelayPoint::Proposal => PointKind::BeforeCommit,
             DelayPoint::Outside => PointKind::Service,
             DelayPoint::Read if self.state().stop == Some(Stop::AllJobs) => {
+                // A request may have begun the load of a table.
                 return observer::current_scope()
-                    .filter(|scope| owner_of(*scope) != REQUEST)
+                    .filter(|scope| ![REQUEST, "table"].contains(&owner_of(*scope)))
                     .map(|_| self.wait_for_release());
             }
             _ => return None,

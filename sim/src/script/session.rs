@@ -40,6 +40,10 @@ const LONGEST_JOB_PAUSE: Duration = Duration::from_secs(3);
 /// A jump of this length ends each token and lease with an expiry.
 const LONGEST_TTL: Duration = Duration::from_secs(800 * 3600);
 
+/// The kinds and folders of records that tell how a run went, not what it has done: an LDAP account rests for a while after an
+/// interrupted change, and each try of a request is a use.
+const NOTES: [(&str, &str); 2] = [("logical", "resting"), ("core/settings", "last-use")];
+
 /// Shortest word of a script that is searched in records. Random bytes may contain a shorter one.
 const WORD_LENGTH_MIN: usize = 7;
 
@@ -369,7 +373,9 @@ impl Session {
                 let plain = String::from_utf8_lossy(&open(key, &stored.value).unwrap_or_default()).into_owned();
                 let found: Vec<&str> = words.iter().copied().filter(|word| plain.contains(word)).collect();
                 let (kind, names) = split_key(key);
-                shapes.push(format!("{kind} {} [{}]", names.join("/"), found.join(" ")));
+                if !names.first().is_some_and(|name| NOTES.contains(&(kind, name))) {
+                    shapes.push(format!("{kind} {} [{}]", names.join("/"), found.join(" ")));
+                }
             }
         }
         let works: Vec<_> =

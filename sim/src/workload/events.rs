@@ -1,7 +1,5 @@
 //! Clients that subscribe to events at random nodes, and write through others. Each round has its own token and secrets.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,15 +9,10 @@ use hyper::body::Incoming;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use super::throttle;
-use crate::base::rng::SeededRng;
-use crate::cluster::ClusterHandle;
-use crate::cluster::http::{HttpClient, HttpResponse};
+use super::caller::{self, DEADLINE, Load, PAUSE_MAX};
 use crate::fault::delays::Delays;
 use crate::history::events::{Audience, EventHistory, SeenEvent, Subscription, Write};
 
-const DEADLINE: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_millis(400);
 const LOOK: Duration = Duration::from_millis(50);
 
 /// The longest wait for an event or a heartbeat. The checker allows less.
@@ -35,78 +28,23 @@ pub struct EventsConfig {
     pub shown_within: Option<Duration>,
 }
 
-/// The load. Clones share its history and its stop switch.
-#[derive(Clone)]
-pub struct EventWorkload {
-    pub(super) cluster: ClusterHandle,
-    pub(super) config: EventsConfig,
-    token: Arc<str>,
-    history: Arc<Mutex<EventHistory>>,
-    stop: Arc<AtomicBool>,
-}
+pub type EventWorkload = Load<EventsConfig, EventHistory>;
 
-/// A client that calls random nodes with the root token.
-#[derive(Clone)]
-pub(super) struct Caller {
-    pub load: EventWorkload,
-    pub http: HttpClient,
-    pub draw: SeededRng,
-}
+pub(super) type Caller = caller::Caller<EventsConfig, EventHistory>;
 
 impl EventWorkload {
-    pub fn new(cluster: ClusterHandle, config: EventsConfig, token: &str) -> EventWorkload {
-        let allowance_ns = cluster.delays().map(Delays::extra_timeout).unwrap_or_default().as_nanos() as u64;
-        let history = Arc::new(Mutex::new(EventHistory { allowance_ns, ..EventHistory::default() }));
-        EventWorkload { cluster, config, token: token.into(), history, stop: Arc::default() }
-    }
-
     pub fn start(&self) -> Vec<JoinHandle<()>> {
-        let caller = |name: &str| Caller {
-            load: self.clone(),
-            http: self.cluster.new_client(),
-            draw: SeededRng::new(self.cluster.seed(), name),
-        };
+        self.history().allowance_ns =
+            self.cluster.delays().map(Delays::extra_timeout).unwrap_or_default().as_nanos() as u64;
         let subscribers = (0..self.config.subscribers).map(|number| format!("subscriber-{number}"));
-        let subscribers = subscribers.map(|name| tokio::spawn(caller(&name).run_rounds(name)));
-        let agents =
-            (0..self.config.agents).map(|number| tokio::spawn(caller(&format!("agent-{number}")).run_agent(number)));
+        let subscribers = subscribers.map(|name| tokio::spawn(self.caller(&name).run_rounds(name)));
+        let agents = (0..self.config.agents)
+            .map(|number| tokio::spawn(self.caller(&format!("agent-{number}")).run_agent(number)));
         subscribers.chain(agents).collect()
-    }
-
-    pub fn stop(&self) {
-        self.stop.store(true, Ordering::Relaxed);
-    }
-
-    pub fn history(&self) -> MutexGuard<'_, EventHistory> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn is_stopped(&self) -> bool {
-        self.stop.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn now_ns(&self) -> u64 {
-        self.cluster.trace().now().as_nanos() as u64
     }
 }
 
 impl Caller {
-    pub fn draw_node(&self) -> usize {
-        self.load.cluster.draw_node(self.load.cluster.primary(), &self.draw)
-    }
-
-    /// Sends a write, or without a body a read.
-    pub async fn call(&self, path: &str, body: Option<Value>) -> Option<HttpResponse> {
-        let (path, method) = (format!("/v1/{path}"), if body.is_some() { Method::POST } else { Method::GET });
-        let call =
-            self.http.call(self.load.cluster.address(self.draw_node()), method, &path, &self.load.token, body.as_ref());
-        tokio::time::timeout(DEADLINE, call).await.ok()?.ok()
-    }
-
-    async fn write(&self, path: &str, body: Value) -> Option<Value> {
-        self.call(path, Some(body)).await.filter(|answer| answer.status < 300).map(|answer| answer.body)
-    }
-
     /// Returns a token that may read the secrets that match `pattern`, and subscribe to them.
     pub async fn create_token(&self, namespace: &str, name: &str, pattern: &str) -> Option<String> {
         let policy = json!({ "path": {
@@ -117,15 +55,6 @@ impl Caller {
         let made =
             self.write(&format!("{namespace}auth/token/create"), json!({ "policies": [name], "ttl": "24h" })).await?;
         Some(made["auth"]["client_token"].as_str()?.to_string())
-    }
-
-    pub async fn pause(&self) {
-        loop {
-            tokio::time::sleep(self.draw.duration(&(Duration::ZERO..PAUSE_MAX))).await;
-            if self.load.is_stopped() || !throttle::should_skip_call(&self.load.cluster, PAUSE_MAX, &self.draw) {
-                return;
-            }
-        }
     }
 
     async fn run_rounds(self, name: String) {

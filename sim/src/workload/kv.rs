@@ -31,6 +31,8 @@ pub struct KvConfig {
     /// Time that a client waits for an answer.
     pub deadline: Duration,
     pub events: super::events::EventsConfig,
+    /// Number of clients whose writes need approvals.
+    pub requesters: usize,
 }
 
 /// The load. Clones share its history and its stop switch.

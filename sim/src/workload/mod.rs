@@ -3,6 +3,8 @@
 pub mod access;
 pub mod access_requests;
 pub mod agents;
+pub mod approvals;
+pub mod caller;
 pub mod events;
 pub mod kv;
 pub mod leases;

@@ -256,6 +256,7 @@ impl Renderer {
                 self.refetch_all();
                 number = login.number;
                 client = self.shared.client.with(|config| {
+                    config.never_ask_for_approval();
                     config.token = login.token.clone();
                     // Failed requests are repeated here after a pause, while other templates continue.
                     config.max_retries = 0;

@@ -242,7 +242,8 @@ fn has_returned_secret(entry: &Value) -> bool {
         .iter()
         .any(|mount| request["path"].as_str().is_some_and(|path| path.starts_with(mount)));
     let has_data = response["data"].is_object() || response["wrap_info"].is_object() || entry["shortened"].is_array();
-    request["operation"] == "read" && !is_built_in && outcome(entry) == "allowed" && has_data
+    let has_run = request["control_group"]["approved"] != false;
+    request["operation"] == "read" && has_run && !is_built_in && outcome(entry) == "allowed" && has_data
 }
 
 /// Only the response of a login names the person. Its `auth` is the new token, which no policy has judged.

@@ -1,6 +1,8 @@
 //! One file for each command or group of commands.
 
+mod access;
 pub mod agent;
+mod approval;
 pub mod audit;
 mod audit_callers;
 mod audit_entry;
@@ -35,17 +37,20 @@ pub mod migrate;
 pub mod monitor;
 pub mod mount;
 mod namespace;
+mod offboard;
 pub mod operator;
 mod pages;
 pub mod path_help;
 pub mod pki;
 pub mod policy;
 pub mod policy_explain;
+pub mod policy_history;
 pub mod policy_rehearse;
 pub mod policy_who;
 pub mod raft;
 mod recover;
 pub mod rekey;
+mod report;
 mod restore_report;
 mod run;
 pub mod secrets;
@@ -151,6 +156,17 @@ pub(crate) enum ProgramCommand {
     Namespace(namespace::Namespace),
     /// Recover secrets, a policy or a mount from a loaded snapshot.
     Recover(recover::Recover),
+    /// Grant access for a while.
+    #[command(subcommand)]
+    Access(access::Access),
+    /// Approve or deny waiting requests.
+    #[command(subcommand)]
+    Approval(approval::Approval),
+    /// Take all access from a person.
+    Offboard(offboard::Offboard),
+    /// Report on access, unused objects and expiries.
+    #[command(subcommand)]
+    Report(report::Report),
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -169,7 +185,15 @@ pub(crate) async fn execute(context: &Context, command: ProgramCommand) -> Outco
     // Otherwise a write would take effect, and then fail to print its answer.
     let is_supported = match context.format {
         output::Format::Env => matches!(command, ProgramCommand::Kv(kv::Kv::Get(_))),
-        output::Format::Csv => matches!(command, ProgramCommand::Audit(audit::Audit::Query(_))),
+        output::Format::Csv => matches!(
+            command,
+            ProgramCommand::Audit(audit::Audit::Query(_))
+                | ProgramCommand::Access(access::Access::List(_))
+                | ProgramCommand::Approval(approval::Approval::List(_))
+                | ProgramCommand::Offboard(_)
+                | ProgramCommand::Policy(policy::Policy::History(_))
+                | ProgramCommand::Report(_)
+        ),
         _ => true,
     };
     if !is_supported {
@@ -212,6 +236,10 @@ pub(crate) async fn execute(context: &Context, command: ProgramCommand) -> Outco
         ProgramCommand::Server(_) => Err(Failure::local("the server is started elsewhere")),
         ProgramCommand::Namespace(args) => namespace::run(context, args).await,
         ProgramCommand::Recover(args) => recover::run(context, args).await,
+        ProgramCommand::Access(access) => access::run(context, access).await,
+        ProgramCommand::Approval(approval) => approval::run(context, approval).await,
+        ProgramCommand::Offboard(args) => offboard::run(context, args).await,
+        ProgramCommand::Report(report) => report::run(context, report).await,
     }
 }
 

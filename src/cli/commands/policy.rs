@@ -1,10 +1,11 @@
-//! `policy`: write, read, list, delete, fmt. `explain`, `who` and `rehearse` have their own files.
+//! `policy`: write, read, list, delete, fmt. The others have their own files.
 
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{exact_args, policy_explain, policy_rehearse, policy_who};
+use super::{exact_args, policy_explain, policy_history, policy_rehearse, policy_who};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, data, policy_format};
@@ -16,16 +17,22 @@ use holdfast_base::runtime::disk::FileOptions;
 pub enum Policy {
     /// Delete a policy by name.
     Delete(Args),
+    /// Show what has changed between two versions of a policy.
+    Diff(policy_history::DiffArgs),
     /// Say whether the policies allow a request, and why.
     Explain(policy_explain::ExplainArgs),
     /// Format a policy on disk.
     Fmt(FmtArgs),
+    /// List the versions of a policy.
+    History(policy_history::HistoryArgs),
     /// List the installed policies.
     List(NoArgs),
     /// Print the contents of a policy.
     Read(Args),
     /// Try a new text of a policy on the requests of an audit log.
     Rehearse(policy_rehearse::RehearseArgs),
+    /// Return to an earlier version of a policy.
+    Rollback(policy_history::RollbackArgs),
     /// List the policies, roles, groups and entities that may use a path.
     Who(policy_who::WhoArgs),
     /// Upload a named policy from a file, or from standard input for "-".
@@ -52,24 +59,30 @@ pub struct NoArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct WriteArgs {
+    /// Let the policy expire after this time. Without it, the policy never expires.
+    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration)]
+    ttl: Option<Duration>,
     #[arg(value_name = "NAME PATH")]
     args: Vec<String>,
 }
 
 pub async fn run(context: &Context, policy: Policy) -> Outcome {
     match policy {
-        Policy::Write(args) => write(context, exact_args(args.args)?).await,
+        Policy::Write(args) => write(context, exact_args(args.args)?, args.ttl).await,
         Policy::Read(args) => read(context, exact_args(args.args)?).await,
         Policy::List(args) => list(context, args.args).await,
         Policy::Delete(args) => delete(context, exact_args(args.args)?).await,
         Policy::Fmt(args) => format(context, exact_args(args.args)?).await,
+        Policy::History(args) => policy_history::history(context, args).await,
+        Policy::Diff(args) => policy_history::diff(context, args).await,
+        Policy::Rollback(args) => policy_history::rollback(context, args).await,
         Policy::Explain(args) => policy_explain::run(context, args).await,
         Policy::Who(args) => policy_who::run(context, args).await,
         Policy::Rehearse(args) => policy_rehearse::run(context, args).await,
     }
 }
 
-async fn write(context: &Context, [given, path]: [String; 2]) -> Outcome {
+async fn write(context: &Context, [given, path]: [String; 2], ttl: Option<Duration>) -> Outcome {
     let name = given.trim().to_lowercase();
     let text = match path.trim() {
         "-" => data::Stdin::default().take().map_err(|reason| format!("Error reading stdin: {reason}")),
@@ -84,7 +97,11 @@ async fn write(context: &Context, [given, path]: [String; 2]) -> Outcome {
     // rest of the policy.
     let text = holdfast_base::text::normalize_line_ends(&text);
     let client = context.client().await?;
-    let request = ApiRequest::put(format!("sys/policies/acl/{name}"), json!({ "policy": text }));
+    let mut body = json!({ "policy": text });
+    if let Some(ttl) = ttl {
+        body["ttl"] = ttl.as_secs().into();
+    }
+    let request = ApiRequest::put(format!("sys/policies/acl/{name}"), body);
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context("Error uploading policy"))?;
     if name != given {

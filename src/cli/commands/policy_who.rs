@@ -59,7 +59,8 @@ pub async fn run(context: &Context, args: WhoArgs) -> Outcome {
 }
 
 fn format_row(holder: &Value) -> Vec<String> {
-    let names = ["kind", "name"].map(|field| holder[field].as_str().unwrap_or_default().to_string());
+    let [kind, namespace, name] = ["kind", "namespace", "name"].map(|field| holder[field].as_str().unwrap_or_default());
+    let names = [kind.to_string(), format!("{namespace}{name}")];
     let lists = ["operations", "conditional_operations", "policies"].map(|field| texts(&holder[field]).join(", "));
     names.into_iter().chain(lists).collect()
 }

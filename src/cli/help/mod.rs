@@ -1,6 +1,7 @@
 //! Help in the layout of Vault's client: usage, description, options with one dash.
 
 pub mod texts;
+mod texts_governance;
 mod texts_migrate;
 mod texts_namespace;
 mod texts_stores;

@@ -1,5 +1,6 @@
 //! Descriptions and examples of the commands. A test parses each example.
 
+use super::texts_governance::GOVERNANCE;
 use super::texts_migrate::MIGRATE;
 use super::texts_namespace::NAMESPACE;
 use super::texts_stores::{KV, LEASE, OPERATOR, POLICY, SECRETS};
@@ -23,7 +24,7 @@ pub(super) const fn help_entry(
 }
 
 pub static TEXTS: &[&[CommandHelp]] =
-    &[DATA, AUDIT, AUTH, KV, LEASE, MIGRATE, NAMESPACE, OPERATOR, PKI, POLICY, SECRETS, TOKEN, PROGRAM];
+    &[DATA, AUDIT, AUTH, GOVERNANCE, KV, LEASE, MIGRATE, NAMESPACE, OPERATOR, PKI, POLICY, SECRETS, TOKEN, PROGRAM];
 
 const DATA: &[CommandHelp] = &[
     help_entry(

@@ -1,7 +1,9 @@
 //! The parts of the API that belong to no engine and no auth method.
 
+mod access_report;
 mod admission;
 mod allocations;
+mod approvals;
 mod audit_devices;
 mod bad_input;
 mod custom_backends;
@@ -13,8 +15,10 @@ mod metrics;
 mod paging;
 mod policies;
 mod policy_analysis;
+mod policy_history;
 #[cfg(feature = "mutants")]
 mod races;
+mod reports;
 mod revocation;
 mod rows;
 mod system;

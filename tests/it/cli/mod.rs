@@ -3,6 +3,7 @@
 mod audit_query;
 mod bench;
 mod commands;
+mod governance;
 mod kv_compare;
 mod multi_step_commands;
 mod policy_analysis;

@@ -27,7 +27,7 @@ async fn answers_show_nothing_from_above_or_beside() {
     let names: Vec<String> =
         who["data"]["holders"].as_array().expect("holders").iter().map(|one| text(&one["name"])).collect();
     assert_eq!(names, ["g", "p"]);
-    assert!(who["warnings"].to_string().contains("namespaces above"), "{who}");
+    assert_eq!(who["data"]["complete"], false, "she may not list the entities above");
     // The root's policies alone would deny this.
     let from_root = format!(r#"POST sys/policies/explain {{"path":"a/kv/s","token":"{ann}"}} => 200 "allowed":null"#);
     tree.check(&tree.root, &from_root).await;
@@ -93,7 +93,7 @@ fn logged_requests_are_decided_in_their_namespaces() {
         assert_eq!(report["unknown"]["count"], unknown, "{report}");
     }
     let entries = logged_requests(&log);
-    for (path, expected) in [("kv/above", 0), ("kv/own", 0), ("kv/member", 4), ("kv/out", 3)] {
+    for (path, expected) in [("kv/above", 0), ("kv/own", 0), ("kv/member", 0), ("kv/out", 3)] {
         let id =
             text(&entries.iter().find(|entry| entry["request"]["path"] == path).expect("an entry")["request"]["id"]);
         let (code, printed) = cluster.run_own_cli(0, &format!("policy explain -request={id} {}", log.display()));

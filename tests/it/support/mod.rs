@@ -22,6 +22,7 @@ pub mod listener;
 pub mod local;
 pub mod mock_server;
 pub mod node;
+pub mod people;
 pub mod ports;
 pub mod process;
 pub mod relay;

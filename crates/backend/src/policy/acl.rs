@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 
 use super::capability::{Capabilities, Capability};
+use super::control_group::Factor;
 use super::explanation::MergedRule;
 use super::grants::{Grant, Grants, PolicySource};
 use super::lists::ListRules;
@@ -52,6 +53,8 @@ pub struct Acl {
     /// A rule grants nothing if a value of its templates is empty or has a slash, but it may narrow a wider rule. If the
     /// caller has such a value, a request must also pass these rules, which take each value as it is.
     ceiling: Option<Box<Acl>>,
+    /// See [`Acl::with_approval`].
+    approved: Vec<Factor>,
 }
 
 /// The policies that a caller has in one namespace.
@@ -194,10 +197,13 @@ impl Acl {
             for filter in &mut parameters.to_mut().lists.filters {
                 filter.prefix = prefix.to_string();
             }
+            for factor in &mut parameters.to_mut().factors {
+                factor.prefix = prefix.to_string();
+            }
         }
         for (mut path, pattern) in paths {
             self.has_capitals |= !path.chars().flat_map(char::to_lowercase).eq(path.chars());
-            self.has_denials |= rule.capabilities.has(Capability::Deny);
+            self.has_denials |= rule.capabilities.has(Capability::Deny) || !parameters.factors.is_empty();
             path.insert_str(0, prefix);
             let merged = match pattern {
                 Some(pattern) => patterns.entry(pattern.with_prefix(prefix)).or_default(),
@@ -353,7 +359,8 @@ impl Acl {
             && (sudo || !root_paths::sudo_required(ask.path))
             && rule.parameters.as_ref().is_none_or(|demands| {
                 demands.permit_fields(ask.operation, ask.data, ask.wrap_ttl, fields)
-                    && (needed != Capability::Recover || demands.restricted_content().is_none())
+                    && (needed != Capability::Recover
+                        || demands.restricted_content().is_none() && !demands.controls_capability(needed))
             });
         let own = Verdict { allowed, sudo, root: false };
         let most = self.ceiling().map_or(own, |ceiling| ceiling.check_capability(ask, fields, Some(needed)));
@@ -364,6 +371,7 @@ impl Acl {
     pub fn allows_event(&self, path: &str, event_type: &str) -> bool {
         let covers = |rule: &Rule| {
             rule.capabilities.has(Capability::Subscribe)
+                && !rule.parameters.as_ref().is_some_and(|limits| limits.controls_capability(Capability::Subscribe))
                 && rule.event_types.iter().any(|pattern| matches_glob(pattern, event_type))
         };
         self.root
@@ -427,10 +435,39 @@ impl Acl {
     }
 
     pub(super) fn denies_operation(&self, path: &str, operation: Operation) -> bool {
-        self.find_rule(path, operation).is_some_and(|rule| rule.capabilities.has(Capability::Deny))
+        self.find_rule(path, operation).is_some_and(|rule| rule.denies(operation))
     }
 
-    pub(super) fn is_root(&self) -> bool {
+    /// Returns the factors of the rule that decides about a path, also those of the ceiling.
+    pub(super) fn factors_at(&self, ask: &AclRequest<'_>) -> Vec<Factor> {
+        let limits = self.find_rule(ask.path, self.lookup_operation(ask)).and_then(|rule| rule.parameters.as_deref());
+        let needed = Capability::for_operation(ask.operation).filter(|_| !self.root);
+        let own = limits
+            .iter()
+            .flat_map(|limits| &limits.factors)
+            .filter(|it| needed.is_some_and(|needed| it.controls(needed)));
+        own.cloned().chain(self.ceiling().into_iter().flat_map(|ceiling| ceiling.factors_at(ask))).collect()
+    }
+
+    /// Returns the rules for a request that has met these factors. They count as met in all rules, because several paths
+    /// may name the request's object.
+    #[must_use]
+    pub fn with_approval(&self, factors: &[Factor]) -> Acl {
+        let mut acl = Acl { approved: factors.to_vec(), ..self.clone() };
+        let rules = acl.exact.values_mut().chain(acl.patterns.iter_mut().map(|(_, rule)| rule));
+        for limits in rules.filter_map(|rule| rule.parameters.as_mut()) {
+            limits.factors.retain(|factor| !factors.contains(factor));
+        }
+        acl.ceiling = self.ceiling().map(|ceiling| Box::new(ceiling.with_approval(factors)));
+        acl
+    }
+
+    /// Returns the argument of [`Acl::with_approval`].
+    pub fn approved(&self) -> &[Factor] {
+        &self.approved
+    }
+
+    pub fn is_root(&self) -> bool {
         self.root
     }
 
@@ -526,7 +563,7 @@ impl Acl {
         // A `deny` with the higher priority holds with and without the slash. In Vault, a list of `a/b/` avoids a `deny`
         // on `a/b/*` that restricts `a/*`.
         let higher = if bare_pattern.compare_priority(pattern).is_gt() { bare_rule } else { rule };
-        if higher.capabilities.has(Capability::Deny) {
+        if higher.denies(operation) {
             return Some(higher);
         }
         // Vault prefers the path without the slash. Scans and the limits of lists come from OpenBao, which does not. A
@@ -617,6 +654,12 @@ fn expand_templates(
 }
 
 impl Rule {
+    /// For all other paths of its object, a rule that demands approval counts as a `deny`.
+    fn denies(&self, operation: Operation) -> bool {
+        self.capabilities.has(Capability::Deny)
+            || self.parameters.as_ref().is_some_and(|limits| limits.controls(operation))
+    }
+
     fn merge_rule(&mut self, other: &Rule) {
         self.merge(other.capabilities, other.parameters.as_deref());
         self.event_types.extend_from_slice(&other.event_types);

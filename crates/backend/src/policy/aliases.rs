@@ -233,7 +233,8 @@ pub(super) fn find_primary_restriction(
             Operation::Read => has(Capability::Read) || has(Capability::Update),
             _ => has(Capability::Create) || has(Capability::Update),
         };
-        let is_limited = rule.parameters.as_deref().is_some_and(|limits| restricts(limits, operation));
+        let is_limited =
+            rule.parameters.as_deref().is_some_and(|limits| restricts(limits, operation) || !limits.factors.is_empty());
         (is_limited || !is_granted).then_some(rule)
     })
 }

@@ -5,6 +5,7 @@
 use super::acl::{Acl, AclRequest, Verdict};
 use super::aliases::{MountAliases, find_primary_denial, find_primary_limit, find_primary_restriction};
 use super::capability::Capability;
+use super::control_group::Factor;
 use super::explanation::MergedRule;
 use crate::logical::Operation;
 use crate::logical::contract::EndpointContract;
@@ -88,6 +89,21 @@ impl Acl {
             AccessRule::AnyToken | AccessRule::Open => true,
         };
         Verdict { allowed: allowed && self.primary_denial(request, terms, fields, aliases).is_none(), ..verdict }
+    }
+
+    /// Returns the factors that control a request, each once. The rules may refuse it for other reasons too.
+    pub fn factors(&self, request: &AclRequest<'_>, terms: &EndpointTerms<'_>) -> Vec<Factor> {
+        let mut factors = Vec::new();
+        if self.has_denials() {
+            let (rules, path) = self.ignoring_case(request.path, terms.caseless);
+            let paths = [&*path].into_iter().chain(terms.second_path(&path, request.operation));
+            for factor in paths.flat_map(|path| rules.factors_at(&AclRequest { path, ..*request })) {
+                if !factors.contains(&factor) {
+                    factors.push(factor);
+                }
+            }
+        }
+        factors
     }
 
     /// Decides about a recovery from a loaded snapshot: an update that needs the capability `recover` instead.

@@ -50,6 +50,8 @@ pub enum Reason {
     /// The rule refuses this parameter, or its value.
     RefusedParameter(String),
     MissingParameter(String),
+    /// The request needs these numbers of approvals, by the names of the factors.
+    Approval(Vec<(String, usize)>),
 }
 
 impl Reason {
@@ -68,6 +70,7 @@ impl Reason {
             Reason::Wrapping => "wrapping",
             Reason::RefusedParameter(_) => "refused_parameter",
             Reason::MissingParameter(_) => "missing_parameter",
+            Reason::Approval(_) => "approval",
         }
     }
 }
@@ -91,6 +94,10 @@ impl Explanation {
             Reason::Wrapping => format!("The rule {rule:?} demands a wrapped answer with a TTL within its limits."),
             Reason::RefusedParameter(name) => format!("The rule {rule:?} refuses the parameter {name:?} or its value."),
             Reason::MissingParameter(name) => format!("The rule {rule:?} requires the parameter {name:?}."),
+            Reason::Approval(factors) => {
+                let factors = Vec::from_iter(factors.iter().map(|(name, number)| format!("{number} for {name:?}")));
+                format!("The rule {rule:?} demands approvals: {}.", factors.join(", "))
+            }
         }
     }
 }
@@ -163,6 +170,9 @@ impl Acl {
             {
                 return plain(Reason::RefusedParameter(name), Some(rule));
             }
+            if needed == Capability::Recover && parameters.is_some_and(|limits| limits.controls_capability(needed)) {
+                return plain(Reason::Denied, Some(rule));
+            }
             let is_conditional = parameters.is_some_and(|parameters| restricts(parameters, request.operation));
             let reason = parameters.and_then(|parameters| find_violation(parameters, request, fields));
             let allowing = if is_per_object { Reason::PerObject } else { Reason::Granted };
@@ -206,13 +216,19 @@ pub(super) fn restricts(limits: &Parameters, operation: Operation) -> bool {
     if !operation.lists() {
         limits.lists = ListRules::default();
     }
+    if !limits.controls(operation) {
+        limits.factors.clear();
+    }
     !limits.is_empty()
 }
 
 /// Finds the limit that refuses a request.
 fn find_violation(limits: &Parameters, request: &AclRequest<'_>, fields: &[Field]) -> Option<Reason> {
-    if limits.permit_fields(request.operation, request.data, request.wrap_ttl, fields) {
-        return None;
+    if limits.permit_once_approved(request.operation, request.data, request.wrap_ttl, fields) {
+        let needed = Capability::for_operation(request.operation)?;
+        let factors = limits.factors.iter().filter(|factor| factor.controls(needed));
+        let factors = Vec::from_iter(factors.map(|factor| (factor.name.clone(), factor.approvals)));
+        return (!factors.is_empty()).then_some(Reason::Approval(factors));
     }
     if !limits.permits_wrapping(request.wrap_ttl) {
         return Some(Reason::Wrapping);

@@ -6,6 +6,8 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 
 use super::blanks::meaning_of_blank;
+use super::capability::Capability;
+use super::control_group::Factor;
 use super::lists::ListRules;
 use super::parameter_values::ValueMatcher;
 use super::synonyms::names_of_field;
@@ -30,6 +32,8 @@ pub struct Parameters {
     /// The answer must be wrapped for at most this long.
     pub max_wrapping_ttl: Option<Duration>,
     pub lists: ListRules,
+    /// A request that one of these controls is refused, until `Acl::with_approval` removes it.
+    pub factors: Vec<Factor>,
 }
 
 impl Parameters {
@@ -50,6 +54,24 @@ impl Parameters {
 
     /// Like [`Parameters::permit`], and reads the values as an endpoint with these fields does.
     pub fn permit_fields(
+        &self,
+        operation: Operation,
+        data: &Map<String, Value>,
+        wrap_ttl: Option<Duration>,
+        fields: &[Field],
+    ) -> bool {
+        !self.controls(operation) && self.permit_once_approved(operation, data, wrap_ttl, fields)
+    }
+
+    pub(super) fn controls(&self, operation: Operation) -> bool {
+        Capability::for_operation(operation).is_some_and(|needed| self.controls_capability(needed))
+    }
+
+    pub(super) fn controls_capability(&self, capability: Capability) -> bool {
+        self.factors.iter().any(|factor| factor.controls(capability))
+    }
+
+    pub(super) fn permit_once_approved(
         &self,
         operation: Operation,
         data: &Map<String, Value>,
@@ -154,6 +176,7 @@ impl Parameters {
         self.min_wrapping_ttl = min_limit(self.min_wrapping_ttl, other.min_wrapping_ttl);
         self.max_wrapping_ttl = min_limit(self.max_wrapping_ttl, other.max_wrapping_ttl);
         self.lists.merge(&other.lists);
+        self.factors.extend_from_slice(&other.factors);
     }
 }
 

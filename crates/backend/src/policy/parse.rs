@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::capability::{Capabilities, Capability};
+use super::control_group;
 use super::lists::{KeyFilter, ListRules};
 use super::parameters::Parameters;
 use super::path::lowercase_policy_name;
@@ -99,6 +100,10 @@ impl Policy {
         self.rules.iter().any(|rule| rule.capabilities.has(Capability::Scan))
     }
 
+    pub fn has_control_groups(&self) -> bool {
+        self.rules.iter().any(|rule| !rule.parameters.factors.is_empty())
+    }
+
     /// Returns whether a rule has one of the keys for lists, even with an empty value.
     pub fn has_list_keys(&self) -> bool {
         let has_key =
@@ -109,7 +114,7 @@ impl Policy {
 }
 
 /// Returns the items whose key was given before, in any case.
-fn repeated_items(body: &Body) -> impl Iterator<Item = &Item> {
+pub(super) fn repeated_items(body: &Body) -> impl Iterator<Item = &Item> {
     let mut seen = BTreeSet::new();
     body.items.iter().filter(move |item| !seen.insert(item.keys.join("\n").to_lowercase()))
 }
@@ -135,7 +140,7 @@ fn parse_rule(block: &Block<'_>, is_json: bool, is_stored: bool) -> Result<PathR
         return Err(fail(format!("path {path:?}: invalid use of wildcards ('+*' is forbidden)")));
     }
     let templated = has_templates(path).map_err(fail)?;
-    let parsed = parse_capabilities(block).and_then(|granted| Ok((granted, parse_parameters(body, is_json)?)));
+    let parsed = parse_capabilities(block).and_then(|granted| Ok((granted, parse_parameters(body, granted, is_json)?)));
     let (capabilities, parameters) = match parsed {
         Err(_) if is_stored => (Capabilities::of(&[Capability::Deny]), Parameters::default()),
         parsed => parsed.map_err(fail)?,
@@ -170,7 +175,7 @@ fn parse_capabilities(block: &Block<'_>) -> Result<Capabilities, String> {
     Ok(granted)
 }
 
-fn parse_parameters(body: &Body, is_json: bool) -> Result<Parameters, String> {
+fn parse_parameters(body: &Body, granted: Capabilities, is_json: bool) -> Result<Parameters, String> {
     let parameters = Parameters {
         allowed: parse_value_lists(body, ALLOWED, is_json)?,
         denied: parse_value_lists(body, DENIED, is_json)?,
@@ -178,6 +183,7 @@ fn parse_parameters(body: &Body, is_json: bool) -> Result<Parameters, String> {
         min_wrapping_ttl: parse_duration(body, "min_wrapping_ttl")?,
         max_wrapping_ttl: parse_duration(body, "max_wrapping_ttl")?,
         lists: parse_list_rules(body)?,
+        factors: control_group::parse(body, granted)?,
     };
     match (parameters.min_wrapping_ttl, parameters.max_wrapping_ttl) {
         (Some(min), Some(max)) if max < min => Err("max_wrapping_ttl cannot be less than min_wrapping_ttl".to_string()),
@@ -235,7 +241,7 @@ fn parse_value_lists(body: &Body, key: &str, is_json: bool) -> Result<BTreeMap<S
     Ok(map)
 }
 
-fn parse_strings(body: &Body, key: &str) -> Result<Vec<String>, String> {
+pub(super) fn parse_strings(body: &Body, key: &str) -> Result<Vec<String>, String> {
     let mut strings = Vec::new();
     for item in body.items.iter().filter(|item| item.key() == key) {
         let wrong_type = || wrong_type_message(item, "a list of strings");
@@ -247,7 +253,7 @@ fn parse_strings(body: &Body, key: &str) -> Result<Vec<String>, String> {
     Ok(strings)
 }
 
-fn parse_duration(body: &Body, key: &str) -> Result<Option<Duration>, String> {
+pub(super) fn parse_duration(body: &Body, key: &str) -> Result<Option<Duration>, String> {
     let Some(item) = body.get(key) else { return Ok(None) };
     let text = item.value.value.text().ok_or_else(|| wrong_type_message(item, "a duration"))?;
     let duration = holdfast_base::duration::parse(&text)
@@ -280,7 +286,7 @@ fn has_templates(path: &str) -> Result<bool, String> {
     }
 }
 
-fn check_keys(body: &Body, known: &[&str]) -> Result<(), String> {
+pub(super) fn check_keys(body: &Body, known: &[&str]) -> Result<(), String> {
     let unknown: Vec<&Item> = body.items.iter().filter(|item| !known.contains(&item.key())).collect();
     if unknown.is_empty() {
         return Ok(());
@@ -293,7 +299,7 @@ fn check_keys(body: &Body, known: &[&str]) -> Result<(), String> {
     Err(message)
 }
 
-fn wrong_type_message(item: &Item, expected: &str) -> String {
+pub(super) fn wrong_type_message(item: &Item, expected: &str) -> String {
     format!("key {:?} on line {}: expected {expected}, got {}", item.key(), item.line, item.value.value.kind())
 }
 
@@ -310,6 +316,7 @@ const KEYS: &[&str] = &[
     DENIED,
     "capabilities",
     "comment",
+    control_group::KEY,
     "expiration",
     "max_wrapping_ttl",
     "min_wrapping_ttl",
@@ -320,7 +327,7 @@ const KEYS: &[&str] = &[
 
 /// Keys that limit a rule, but are not supported yet. Ignoring them would grant more than the operator wrote,
 /// so they are refused.
-const UNSUPPORTED: &[&str] = &["control_group", "mfa_methods"];
+const UNSUPPORTED: &[&str] = &["mfa_methods"];
 
 const UNBALANCED: &str = "failed to validate policy templating: unbalanced templating characters";
 

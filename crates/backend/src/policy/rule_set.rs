@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
-use super::acl::{Acl, expand_rule_paths};
+use super::acl::{Acl, PolicyLayer, expand_rule_paths};
 use super::capability::Capability;
 use super::explanation::Explanation;
+use super::folder::Overlap;
 use super::parse::{PathRule, Policy};
 use super::path::lowercase_segments;
 use super::pattern::Pattern;
@@ -26,7 +27,9 @@ pub struct SourceRule {
     pub policy: Arc<Policy>,
     /// Position among the rules of the policy.
     pub index: usize,
-    /// The path with the values of its templates; `None` if a value is missing or not allowed.
+    /// See [`PolicyLayer::prefix`].
+    pub prefix: String,
+    /// The path with the prefix and the values of its templates; `None` if a value is missing or not allowed.
     pub filled_path: Option<String>,
     is_expired: bool,
 }
@@ -63,18 +66,41 @@ pub enum NearMiss {
 impl RuleSet {
     /// The arguments are those of [`Acl::with_templates`].
     pub fn new(policies: &[Arc<Policy>], now: UnixTime, value: &dyn Fn(&str) -> Option<String>) -> RuleSet {
+        RuleSet::from_layers(&[PolicyLayer { prefix: "", policies }], now, &|_, name| value(name))
+    }
+
+    /// The arguments are those of [`Acl::from_layers`].
+    pub fn from_layers(
+        layers: &[PolicyLayer<'_>],
+        now: UnixTime,
+        value: &dyn Fn(usize, &str) -> Option<String>,
+    ) -> RuleSet {
         let mut rules = Vec::new();
         let budget = template::TemplateBudget::of_policies();
-        let limited = |name: &str| budget.look_up(|| value(name));
-        for policy in policies {
-            rules.extend(policy.rules.iter().enumerate().map(|(index, rule)| SourceRule {
-                policy: Arc::clone(policy),
-                index,
-                filled_path: expand_rule_paths(policy, rule, &limited).pop().map(|(path, _)| path),
-                is_expired: rule.expires.is_some_and(|end| end <= now),
-            }));
+        for (position, PolicyLayer { prefix, policies }) in layers.iter().enumerate() {
+            let limited = |name: &str| budget.look_up(|| value(position, name));
+            for policy in *policies {
+                rules.extend(policy.rules.iter().enumerate().map(|(index, rule)| SourceRule {
+                    policy: Arc::clone(policy),
+                    index,
+                    prefix: prefix.to_string(),
+                    filled_path:
+                        expand_rule_paths(policy, rule, &limited).pop().map(|(path, _)| format!("{prefix}{path}")),
+                    is_expired: rule.expires.is_some_and(|end| end <= now),
+                }));
+            }
         }
-        RuleSet { acl: Acl::with_templates(policies, now, value), rules }
+        RuleSet { acl: Acl::from_layers(layers, now, value), rules }
+    }
+
+    /// Returns the rules that match paths with this beginning. With `open_templates`, a template without a value matches any.
+    pub fn overlaps(&self, start: &str, open_templates: bool) -> Vec<(&SourceRule, Overlap)> {
+        let start = self.acl.with_prefix(start);
+        let overlap = |rule: &SourceRule| match &rule.filled_path {
+            Some(path) => Overlap::new(path, &start),
+            None => Overlap::new(&rule.shape().filter(|_| open_templates)?, &start),
+        };
+        self.rules.iter().filter(|rule| !rule.is_expired).filter_map(|rule| Some((rule, overlap(rule)?))).collect()
     }
 
     /// Does the same as [`Acl::below`].
@@ -133,6 +159,11 @@ impl SourceRule {
         &self.policy.rules[self.index]
     }
 
+    /// Returns the name of the policy, behind the path to its namespace.
+    pub fn policy_name(&self) -> String {
+        format!("{}{}", self.prefix, self.policy.name)
+    }
+
     pub fn grants(&self, operation: Operation) -> bool {
         Capability::for_operation(operation).is_some_and(|needed| self.rule().capabilities.has(needed))
     }
@@ -147,15 +178,22 @@ impl SourceRule {
 
     /// Returns false only if the rule matches the path with no values of its templates.
     fn may_match(&self, query: RuleQuery<'_>) -> bool {
-        let (rule, allowed) = (self.rule(), self.policy.in_templates);
         // This test allocates nothing, and a rehearsal asks for millions of paths.
-        if query.caseless.is_empty() && !query.path.starts_with(rule.path.split(['{', '+']).next().unwrap_or_default())
-        {
+        let (plain, rest) =
+            (self.rule().path.split(['{', '+']).next().unwrap_or_default(), query.path.strip_prefix(&self.prefix));
+        if query.caseless.is_empty() && !rest.is_some_and(|rest| rest.starts_with(plain)) {
             return false;
         }
-        let Some(filled) = template::fill(&rule.path, allowed, &|_| Some(PLACEHOLDER.to_string())) else {
-            return false;
-        };
+        // An endpoint may also check the path without its slash.
+        self.shape().is_some_and(|shape| {
+            query.matches(&shape, query.path) || query.matches(&shape, query.path.trim_end_matches('/'))
+        })
+    }
+
+    /// Returns a pattern that matches the rule's paths for all values of its templates.
+    fn shape(&self) -> Option<String> {
+        let (rule, allowed) = (self.rule(), self.policy.in_templates);
+        let filled = template::fill(&rule.path, allowed, &|_| Some(PLACEHOLDER.to_string()))?;
         let is_unbounded = allowed.slashes || allowed.wildcards || rule.capabilities.has(Capability::Deny);
         let mut segments = Vec::new();
         for segment in filled.path.split('/') {
@@ -168,9 +206,7 @@ impl SourceRule {
                 Some(_) => segments.push("+".to_string()),
             }
         }
-        let shape = segments.join("/");
-        // An endpoint may also check the path without its slash.
-        query.matches(&shape, query.path) || query.matches(&shape, query.path.trim_end_matches('/'))
+        Some(format!("{}{}", self.prefix, segments.join("/")))
     }
 
     fn near_miss(&self, query: RuleQuery<'_>, kv_mount: Option<&str>) -> Option<NearMiss> {

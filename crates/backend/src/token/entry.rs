@@ -53,6 +53,8 @@ pub struct Entry {
     pub login: Option<Login>,
     /// Policies of the entity and its groups at the creation, for display only. Format 2.
     pub identity_policies: Vec<String>,
+    /// The entity whose token has created this service token, also through other tokens; empty if that is its own. Format 4.
+    pub creator: String,
 }
 
 /// A login through an auth method.
@@ -68,9 +70,17 @@ pub struct Login {
 
 impl Record for Entry {
     const NAME: &'static str = "token";
-    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 3 }, AddedFields { empty_bytes: 0 }];
+    const ADDED: &'static [AddedFields] =
+        &[AddedFields { empty_bytes: 3 }, AddedFields { empty_bytes: 0 }, AddedFields { empty_bytes: 1 }];
+
+    fn required_version(&self) -> u32 {
+        if self.creator.is_empty() { 0 } else { Entry::CREATOR_VERSION }
+    }
 
     fn format(&self) -> u8 {
+        if !self.creator.is_empty() {
+            return 4;
+        }
         if !NamespaceId::new(self.namespace).is_root() {
             return 3;
         }
@@ -82,6 +92,14 @@ impl Record for Entry {
 impl Entry {
     /// Value of `num_uses` after the last use.
     pub const USED_UP: u64 = u64::MAX;
+
+    /// The cluster version from which tokens record their creator.
+    pub const CREATOR_VERSION: u32 = 8;
+
+    /// Returns the id of the entity that answers for what this token creates; empty for none.
+    pub fn responsible_entity(&self) -> &str {
+        if self.entity_id.is_empty() { &self.creator } else { &self.entity_id }
+    }
 
     /// Returns the record after one more use. After its last use a token is invalid, except for the request that took
     /// this use. The record stays for the time `while_in_use`, because that request still reads it.
@@ -176,5 +194,7 @@ mod tests {
             &second,
             "0203616363010707070707070707070707070707070707070707070707070707070707070707010764656661756c7411617574682f746f6b656e2f63726561746505746f6b656e01016b01768080d0e2c6bfce972f901c00018080d0e2c6bfce972f018080d0e2c6bfce972f00003c00ac02010001017701017201000a00000008000001650107070707070707070707070707070707016d0104726f6c650178010170",
         );
+        let fourth = Entry { creator: "c".into(), ..Entry::default() };
+        codec::assert_stored_as(&fourth, &format!("04{}0163", "00".repeat(26)));
     }
 }

@@ -32,7 +32,14 @@ pub(super) const IDENTITY: Description<'static> = Description {
 };
 
 /// The settings in which the server notes its own work.
-const UNNAMED_SETTINGS: &[&str] = &["snapshot-auto/", "revoke-prefix-fence", schema::VERSIONS, batch_key::ISSUERS];
+const UNNAMED_SETTINGS: &[&str] = &[
+    "snapshot-auto/",
+    "revoke-prefix-fence",
+    schema::VERSIONS,
+    schema::POLICY_HISTORY,
+    schema::LAST_USES,
+    batch_key::ISSUERS,
+];
 
 /// Returns the objects of a record outside the mounts. `key` is the key within its namespace.
 pub(crate) fn core_objects(key: &[u8], plain: &[u8]) -> Option<Objects> {

@@ -155,11 +155,19 @@ pub const REMOVALS: &[u8] = b"removal/";
 /// Under `Kind::GroupMember`: prefix of the changes of members that a job has yet to store in the entities.
 pub const PENDING_MEMBERS: &str = "~pending/";
 
-/// Returns whether a record does not count for `max_entry_size`. The operator sets that limit for the users' data, and a
-/// change of 50,000 members must be one commit.
+/// Under `Kind::Setting`: prefix of the earlier versions of policies.
+pub const POLICY_HISTORY: &str = "policy-history/";
+
+/// Under `Kind::Setting`: prefix of the days on which objects were last used.
+pub const LAST_USES: &str = "last-use/";
+
+/// Returns whether a record does not count for `max_entry_size`. The operator sets that limit for the users' data. A change of
+/// 50,000 members must be one commit, and so must the largest policy with its history.
 pub fn is_exempt_from_entry_size(stored: &[u8]) -> bool {
     let (_, key) = super::namespace::split_namespace(stored);
-    key.strip_prefix(&[Kind::GroupMember as u8]).is_some_and(|rest| rest.starts_with(PENDING_MEMBERS.as_bytes()))
+    let is_below =
+        |kind: Kind, prefix: &str| key.strip_prefix(&[kind as u8]).is_some_and(|it| it.starts_with(prefix.as_bytes()));
+    is_below(Kind::GroupMember, PENDING_MEMBERS) || is_below(Kind::Setting, POLICY_HISTORY)
 }
 
 /// Under `Kind::Setting`: the configuration of autopilot.
@@ -252,7 +260,7 @@ pub fn format_key(key: &[u8]) -> String {
 }
 
 /// Names of the kinds for operators, and in archives ([`key_text`](super::key_text)): never change them. No name may be
-/// a folder of another. Later kinds are missing, because earlier releases know them only as `kind-0b` and so on.
+/// a folder of another. `History` is missing, because earlier releases know it only as `kind-0b`.
 pub const NAMES: &[(Kind, &str)] = &[
     (Kind::Init, "core/cluster"),
     (Kind::SealConfig, "core/seal-config"),

@@ -223,6 +223,7 @@ metrics! {
     EventsSent               Counter   "vault.events.sent" "Events that this node has sent to subscribers.";
     SubscriptionsClosed      Counter   "vault.events.closed" "Subscriptions that this node has closed: slow, quorum, data, access or mount." ["reason"];
     MountWorkTrouble         Counter   "vault.core.mount_work_trouble" "Steps of a mount's periodic work that have failed, or that were more than a minute behind." ["mount_point" "state"];
+    IssuerExpiry             Gauge     "vault.secrets.pki.issuer.expiry_time" "Time at which a CA ends, in seconds since 1970; only on the active node." ["mount_point" "issuer"];
     LockedUsers              Gauge     "vault.core.locked_users" "Number of names that failed logins have locked out; only on the active node.";
     RateLimitViolations      Counter   "vault.quota.rate_limit.violation" "Requests that a rate limit has refused." ["cluster" "name"];
     RootTokens               Counter   "vault.token.create_root" "Root tokens created after the initialisation.";

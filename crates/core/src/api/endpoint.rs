@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::Core;
 use crate::api::BuiltinEndpoint;
 use crate::api::marks::is_in_scope;
+use crate::request::approvals::ApprovedRequest;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::external::NextStep;
 use holdfast_backend::endpoint::{RequestTarget, admit};
@@ -106,6 +107,8 @@ pub struct EndpointContext<'a> {
     /// Question that the backend of a mount must ask another service before the request can be served. If it is set,
     /// the answer of this attempt is ignored.
     pub question: Option<(Arc<Mount>, Value)>,
+    /// A request that runs after the commit of this one. Its answer replaces that of this one.
+    pub(crate) approved: Option<Box<ApprovedRequest>>,
 }
 
 impl<'a> EndpointContext<'a> {
@@ -243,8 +246,12 @@ pub(crate) async fn call_builtin(
         external_answer,
         list_position,
         question: None,
+        approved: None,
     };
     let response = endpoint.contract().run_with_field_check(&admitted, serve(core, &mut context)).await?;
+    if let Some(approved) = context.approved {
+        return Ok(NextStep::RunApproved(approved));
+    }
     Ok(match context.question {
         Some((mount, question)) => NextStep::QueryExternal(mount, question),
         None => NextStep::Respond(

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Core;
 use crate::jobs::leases::has_leases;
+use crate::request::uses::ObjectId;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
@@ -56,6 +57,7 @@ pub(crate) async fn begin_transfer(core: &Core, txn: &mut BarrierTxn, source: &M
         )));
     }
     check_record_sizes(core, source).await?;
+    core.access.uses.note(ObjectId::of_copied_mount(&target.uuid));
     let (source_namespace, target_namespace) = (source.namespace, target.namespace);
     let mark = MountTransfer { source_namespace, target_namespace, target: target.uuid, position: Vec::new() };
     txn.put_record(mark_key(&source.uuid), &mark);

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use crate::Core;
+use crate::request::approvals::Approval;
 use crate::request::audit_devices::AuditTable;
 use crate::request::authorize::{AuthorizedRequest, Caller};
 use crate::request::related_paths;
@@ -13,7 +14,7 @@ use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::token;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_kv::kv2::Kv2;
-use holdfast_node::audit::entry::{IssuedToken, ResponseDetails};
+use holdfast_node::audit::entry::{ApprovalDetails, IssuedToken, ResponseDetails};
 use holdfast_node::audit::{AuditError, Event, LoggedRequest, MountInfo, Outcome, RequestDetails};
 use holdfast_node::lease;
 use holdfast_node::lease::keys::DueTime;
@@ -85,7 +86,10 @@ fn has_user_data(mount: Option<&Mount>, request: &Request) -> bool {
     match mount.kind.as_str() {
         "kv" => !mount.is_versioned_kv() || !request.data.keys().all(is_declared),
         "cubbyhole" => true,
-        _ => matches!(request.path.trim_end_matches('/'), "sys/wrapping/wrap" | "sys/wrapping/unwrap"),
+        _ => matches!(
+            request.path.trim_end_matches('/'),
+            "sys/wrapping/wrap" | "sys/wrapping/unwrap" | "sys/control-group/request"
+        ),
     }
 }
 
@@ -114,6 +118,16 @@ fn mount_info<'a>(mount: &'a Mount, path: &str) -> MountInfo<'a> {
             _ => names("audit_non_hmac_request_keys"),
         },
         plain_response_keys: names("audit_non_hmac_response_keys"),
+    }
+}
+
+fn approval_details(approval: &Approval) -> ApprovalDetails {
+    match approval {
+        Approval::Needed(..) => ApprovalDetails::Needed,
+        Approval::Given(approved) => ApprovalDetails::Given {
+            accessor: approved.accessor.clone(),
+            approvers: approved.approvers.iter().map(|person| person.entity_id.clone()).collect(),
+        },
     }
 }
 
@@ -230,6 +244,7 @@ impl Core {
         {
             details.acl = Some(Arc::clone(&authorized.acl));
             details.caseless.clone_from(&authorized.caseless);
+            details.approval = authorized.approval.as_deref().map(approval_details);
             for level in lower_groups {
                 let found = Box::pin(self.mounts.namespaces.get(unsealed, level.namespace)).await?;
                 let id = found.map(|found| found.public_id().to_string()).unwrap_or_default();

@@ -7,6 +7,7 @@ use crate::request::authorize::{AccessControl, Caller};
 use crate::request::deleted_users::has_lost_its_user;
 use crate::request::revocations::RevokedPrefixes;
 use crate::request::source_entities::SourceEntities;
+use crate::request::uses::ObjectId;
 use crate::request::wrap;
 use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::{Request, Result};
@@ -74,7 +75,19 @@ impl AccessControl {
             return Ok(None);
         }
         let Some(identity) = self.token_identity(unsealed, txn, &entry, &sources).await? else { return Ok(None) };
+        if self.uses.note_token(&hash, &entry) {
+            Box::pin(self.note_ancestors(unsealed, entry.parent)).await?;
+        }
         Ok(Some(Caller { id: Arc::new(id), hash, entry, revision, depth, sources, identity, lower_groups: Vec::new() }))
+    }
+
+    /// A revocation of a token would end its descendants, so their use counts as its own.
+    async fn note_ancestors(&self, unsealed: &UnsealedKeys, mut next: Option<Hash>) -> Result<()> {
+        while let Some(hash) = next {
+            let found = self.tokens.get(self.state.replicated(), &unsealed.keyring, &keys::token(&hash)).await?;
+            next = found.and_then(|found| found.record.parent).filter(|it| self.uses.note(ObjectId::of_token(it)));
+        }
+        Ok(())
     }
 
     /// Completes a caller for a request in `target`. A root token gets no groups, so no tenant can get it refused.
@@ -124,6 +137,10 @@ impl AccessControl {
         hash: &Hash,
     ) -> Result<Option<ValidToken>> {
         Ok(self.token_with_parents(unsealed, txn, hash).await?.filter(|found| !found.entry.is_used_up()))
+    }
+
+    pub async fn is_valid_token(&self, unsealed: &UnsealedKeys, txn: &mut BarrierTxn, hash: &Hash) -> Result<bool> {
+        Ok(self.valid_token_by_hash(unsealed, txn, hash).await?.is_some())
     }
 
     /// Returns the service or batch token with this id, or `None` if it or one of its parents is invalid.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::Core;
 use crate::request::acl_cache::AclCache;
+use crate::request::approvals::{Approval, ApprovedRequest};
 use crate::request::batch_key::{self, BatchKeyView};
 use crate::request::cors::{self, CorsView};
 use crate::request::imported_tokens::{self, ImportedKeysView};
@@ -13,6 +14,7 @@ use crate::request::record_sizes::{measure_policy, measure_token};
 use crate::request::revocations::{self, RevokedPrefixesView};
 use crate::request::source::Source;
 use crate::request::source_entities::SourceEntities;
+use crate::request::uses::{ObjectId, UseLog};
 use crate::request::wrap;
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::route::{Field, OperationSpec, WrappingUse};
@@ -115,6 +117,7 @@ pub struct AuthorizedRequest {
     /// Positions of the path's segments whose case the rules have ignored.
     pub caseless: Vec<usize>,
     pub source: Source,
+    pub(crate) approval: Option<Arc<Approval>>,
 }
 
 impl AuthorizedRequest {
@@ -140,6 +143,8 @@ pub(crate) struct AccessRequest<'a> {
     /// Positions of the path's segments whose case the endpoint ignores.
     pub caseless: &'a [usize],
     pub recovery_needs_sudo: bool,
+    /// Set if an unwrap has started the request.
+    pub approved: Option<&'a Arc<ApprovedRequest>>,
 }
 
 /// Checks tokens and their permissions. Tokens, policies and entities are cached in memory, and each write to the state
@@ -157,6 +162,7 @@ pub struct AccessControl {
     pub(super) imported_keys: ImportedKeysView,
     pub(super) revoked_prefixes: RevokedPrefixesView,
     pub(super) mounts: Arc<Mounts>,
+    pub uses: UseLog,
 }
 
 impl AccessControl {
@@ -172,6 +178,7 @@ impl AccessControl {
         let policies = measured_view(PolicyRecord::decode, measure_policy, runtime.limits.view_bytes);
         let acls = AclCache::new(runtime.limits.acl_rules);
         AccessControl {
+            uses: UseLog::new(Arc::clone(&state.time)),
             time: Arc::clone(&state.time),
             runtime,
             state,
@@ -190,6 +197,9 @@ impl AccessControl {
     /// Marks the cached record at `key` as outdated; `None` marks all.
     pub(crate) fn on_write(&self, key: Option<&[u8]>) {
         let is = |kind: Kind| key.is_none_or(|key| has_kind(key, kind));
+        if key.is_none() {
+            self.uses.forget_noted();
+        }
         self.entities.on_write(key);
         self.cors.mark_dirty(key);
         self.batch_key.mark_dirty(key);
@@ -234,6 +244,7 @@ impl AccessControl {
             contract,
             caseless,
             recovery_needs_sudo,
+            approved: _,
         } = asked;
         let caller = caller.ok_or_else(|| missing_caller_error(request, wrapping))?;
         // This also holds for the rows that need no policy.
@@ -245,7 +256,7 @@ impl AccessControl {
         expect_namespace(txn, namespace);
         let merged = (!caller.identity.policies.is_empty()).then(|| caller.policies());
         let names = merged.as_ref().unwrap_or(&caller.entry.policies);
-        let acl = self
+        let mut acl = self
             .acl_with_groups(unsealed, caller.namespace(), namespace, names, &caller.identity, &caller.lower_groups)
             .await?;
         let ask = AclRequest { operation, path: &request.path, data: &request.data, wrap_ttl: request.wrap_ttl };
@@ -255,10 +266,16 @@ impl AccessControl {
         let with_aliases = routed.filter(|routed| operation.lists() || routed.mount.kind != "kv");
         let aliases = with_aliases.map(|routed| mount_aliases(&self.mounts, &routed.mount)).unwrap_or_default();
         let fields = contract.map(|row| row.fields).unwrap_or_default();
-        let verdict = match source.is_recovery() {
+        let decide = |acl: &Acl| match source.is_recovery() {
             true => acl.decide_recovery(&ask, &terms, recovery_needs_sudo, aliases),
             false => acl.decide_with_fields(&ask, &terms, fields, aliases),
         };
+        let mut verdict = decide(&acl);
+        let factors = if verdict.allowed { Vec::new() } else { acl.factors(&ask, &terms) };
+        if !factors.is_empty() {
+            acl = Arc::new(acl.with_approval(&factors));
+            verdict = decide(&acl);
+        }
         if !verdict.allowed {
             let of_templates = |error| Error::Forbidden(format!("permission denied: in the token's policies, {error}"));
             return Err(acl.template_error().map_or_else(|| denial_error(source), of_templates));
@@ -275,7 +292,12 @@ impl AccessControl {
                 return Err(Error::denied());
             }
         }
+        let approval = match factors.is_empty() {
+            true => None,
+            false => Some(Arc::new(Box::pin(self.require_approval(unsealed, txn, &caller, &asked, &factors)).await?)),
+        };
         Ok(AuthorizedRequest {
+            approval,
             namespace: namespace.clone(),
             mount: Arc::clone(mount),
             rest: rest.clone(),
@@ -299,8 +321,11 @@ impl AccessControl {
         fields: &[Field],
         aliases: MountAliases,
     ) -> Result<()> {
-        let present =
+        let mut present =
             self.acl_in(unsealed, caller.namespace(), namespace, &caller.policies(), &caller.identity).await?;
+        if !granted.approved().is_empty() {
+            present = Arc::new(present.with_approval(granted.approved()));
+        }
         let terms = EndpointTerms::new(request.path, None, None, None, &[]);
         let [before, now] = [granted, &*present].map(|acl| acl.decide_with_fields(request, &terms, fields, aliases));
         if before.allowed && !now.allowed || before.sudo && !now.sudo { Err(Error::denied()) } else { Ok(()) }
@@ -380,10 +405,13 @@ impl AccessControl {
         revisions: &mut Vec<u64>,
         budget: &mut PolicyBudget,
     ) -> Result<Vec<Arc<Policy>>> {
-        let mut policies = Vec::with_capacity(names.len());
+        let (mut policies, today) = (Vec::with_capacity(names.len()), self.uses.today());
         for name in names {
             if let Some(found) = self.policy(unsealed, namespace, name).await? {
                 budget.spend(&found.record)?;
+                if found.record.is_first_use(today) {
+                    self.uses.note(ObjectId::of_policy(namespace, name));
+                }
                 revisions.push(found.revision);
                 policies.push(Arc::clone(&found.record.parsed));
             } else {
@@ -453,6 +481,7 @@ impl Core {
             acl: Arc::new(Acl::new(&[], self.runtime.clock.now())),
             caseless: Vec::new(),
             source: source.clone(),
+            approval: None,
         }
     }
 }

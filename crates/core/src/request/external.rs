@@ -14,8 +14,8 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use crate::Core;
+use crate::request::approvals::ApprovedRequest;
 use crate::request::authorize::{AuthorizedRequest, RouteMatch, mount_aliases};
-use crate::request::source::Source;
 use crate::request::tenant_storage::admit_intent;
 use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
@@ -54,6 +54,8 @@ pub(crate) enum NextStep {
     QueryExternal(Arc<Mount>, Value),
     /// Commit the transaction with the intent, and carry out the external change.
     ChangeExternal(ExternalIntent),
+    /// Commit the transaction, and run this request as a new one.
+    RunApproved(Box<ApprovedRequest>),
 }
 
 impl Core {
@@ -277,7 +279,7 @@ impl Core {
         if let Some(caller) = &mut caller {
             self.access.add_lower_groups(unsealed, txn, &namespace, caller).await?;
         }
-        let (operation, sudo, acl) = (before.operation, before.sudo, Arc::clone(&before.acl));
+        let (operation, acl) = (before.operation, Arc::clone(&before.acl));
         if let Some(caller) = &caller {
             let asked = AclRequest { operation, path: &request.path, data: &request.data, wrap_ttl: request.wrap_ttl };
             let row = self.mounts.backend(&mount).and_then(|backend| backend.find(&rest));
@@ -293,7 +295,6 @@ impl Core {
                 )
                 .await?;
         }
-        let caseless = before.caseless.clone();
-        Ok(AuthorizedRequest { caller, namespace, mount, rest, operation, sudo, acl, caseless, source: Source::Live })
+        Ok(AuthorizedRequest { caller, namespace, mount, rest, ..before.clone() })
     }
 }

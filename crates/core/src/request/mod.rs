@@ -5,6 +5,7 @@
 //! [`crate`] has the table of these layers.
 
 mod acl_cache;
+pub(crate) mod approvals;
 pub(crate) mod audit;
 pub(crate) mod audit_changes;
 pub mod audit_devices;
@@ -44,6 +45,7 @@ pub mod stream_access;
 pub(crate) mod tenant_storage;
 mod token_uses;
 pub(crate) mod upgrades;
+pub mod uses;
 pub(crate) mod wrap;
 
 pub use authorize::Caller;

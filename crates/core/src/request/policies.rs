@@ -10,21 +10,23 @@ use holdfast_base::records::{codec, schema};
 use holdfast_base::runtime::UnixTime;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::state::policies::{PolicyRecord, StoredPolicy, expiry_key, key, parse_expiry_key};
+use holdfast_node::state::policy_history::{self, PolicyVersion};
 use holdfast_node::state::views::VersionedRecord;
+use holdfast_raft::barrier::BarrierTxn;
 
 /// The built-in policies that are not in storage. They are parsed once, not for each request.
 static UNSTORED: LazyLock<Vec<Arc<PolicyRecord>>> = LazyLock::new(|| {
     let record = |name| {
         let parsed = builtin::find_unstored(name)?;
         let stored = StoredPolicy { version: 0, ..StoredPolicy::new(name, &parsed.text, UnixTime(0)) };
-        Some(Arc::new(PolicyRecord { stored, parsed: Arc::new(parsed) }))
+        Some(Arc::new(PolicyRecord::new(stored, parsed)))
     };
     [name::ROOT, name::RESPONSE_WRAPPING].into_iter().filter_map(record).collect()
 });
 
 impl AccessControl {
     /// Returns the record of a policy, or `None` if the policy does not exist or has expired.
-    pub(crate) async fn policy(
+    pub async fn policy(
         &self,
         unsealed: &UnsealedKeys,
         namespace: NamespaceId,
@@ -53,6 +55,23 @@ impl AccessControl {
         self.policies.get_in(self.state.replicated(), &unsealed.keyring, namespace, &key(name)).await
     }
 
+    /// Records that `new` replaces the policy `old`.
+    pub(crate) async fn add_to_history(
+        &self,
+        txn: &mut BarrierTxn,
+        name: &str,
+        old: Option<&StoredPolicy>,
+        new: PolicyVersion,
+    ) -> Result<()> {
+        if self.state.cluster_version() < policy_history::CLUSTER_VERSION {
+            return Ok(());
+        }
+        if new.content.is_none() {
+            policy_history::prune(txn, self.time.for_deletion()).await?;
+        }
+        policy_history::add(txn, name, old, &new).await
+    }
+
     /// Deletes a page of expired policies, which have no effect any more. Returns whether there were any.
     pub(crate) async fn remove_expired_policies(
         &self,
@@ -72,7 +91,9 @@ impl AccessControl {
             let mut txn = txn.enter(namespace);
             let Some(bytes) = txn.get(&key(name)).await? else { continue };
             // The policy may have been written again, with another expiry or none.
-            if codec::decode::<StoredPolicy>(&key(name), &bytes)?.is_expired(now) {
+            let stored: StoredPolicy = codec::decode(&key(name), &bytes)?;
+            if let Some(end) = stored.expires.filter(|end| *end <= now) {
+                self.add_to_history(&mut txn, name, Some(&stored), PolicyVersion::new(None, end, None)).await?;
                 txn.delete(key(name));
             }
         }

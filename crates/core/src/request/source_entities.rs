@@ -19,7 +19,7 @@ use holdfast_raft::barrier::BarrierTxn;
 /// Begins a stored source, before the number of the namespace and the id. No policy's name has a capital.
 const PREFIX: &str = "Source ";
 
-/// The sources of a token: at most one for each namespace above its own.
+/// The sources of a token: at most one for each namespace above its own, and the creator of an orphan batch token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SourceEntities(Vec<(NamespaceId, String)>);
 
@@ -47,6 +47,14 @@ impl SourceEntities {
         }
         if !self.contains(&creator.entity_id) {
             self.0.push((NamespaceId::new(creator.namespace), creator.entity_id.clone()));
+        }
+    }
+
+    /// Nobody can list or revoke an orphan batch token, so only its creator's entity can end it.
+    pub(crate) fn add_batch_creator(&mut self, creator: &Entry, orphan: &Entry) {
+        let id = &creator.entity_id;
+        if !id.is_empty() && *id != orphan.entity_id && !self.contains(id) {
+            self.0.push((NamespaceId::new(creator.namespace), id.clone()));
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::Core;
+use crate::request::approvals::{ApprovedRequest, is_for_approval};
 use crate::request::authorize::Caller;
 use crate::request::source_entities::SourceEntities;
 use holdfast_backend::MountTxn;
@@ -133,6 +134,14 @@ pub(crate) fn caller_token(salt: &token::Salt, request: &Request) -> Option<Secr
     Some(opaque.unwrap_or_else(|| given.clone()))
 }
 
+/// Returns the id of the wrapping token in the body of a request, or else that of the caller's own token.
+fn presented_id(salt: &token::Salt, request: &Request) -> Result<String> {
+    let given = request.text("token")?.filter(|id| !id.is_empty());
+    let own = || request.token.as_ref().map(|own| own.danger_expose_text().to_string());
+    let id = given.or_else(own).ok_or_else(|| Error::invalid("missing \"token\" value in input"))?;
+    Ok(token::jwt::decode(salt, &id).unwrap_or(id))
+}
+
 impl Core {
     /// Wraps the response if the request asks for it and the response has data.
     pub(crate) async fn wrap_if_requested(
@@ -183,16 +192,31 @@ impl Core {
         wrapped: &WrappedResponse,
         sources: SourceEntities,
     ) -> Result<WrapInfo> {
-        let namespace = self.mounts.namespaces.require(unsealed, txn.namespace()).await?;
-        let ttl = namespace.limit_ttls(token::ttl::TtlBounds { default: ttl, max: ttl }).max;
+        let mut entry = self.wrapping_entry(unsealed, txn.namespace(), path, ttl).await?;
+        sources.store_in(&mut entry);
+        let (hash, info) = self.create_wrapping_token(unsealed, txn, path, &entry).await?;
+        let mount = self.cubbyhole_mount(unsealed).await?;
+        let mut cubbyhole = MountView::new(txn, mount.namespace, &mount.uuid);
+        let object = engine::encode(wrapped.to_record());
+        cubbyhole.put(&format!("{}{RECORD}", engine::prefix(&hash)), &object);
+        Ok(info)
+    }
+
+    /// Returns the record of a new wrapping token for a request to `path`.
+    pub(super) async fn wrapping_entry(
+        &self,
+        unsealed: &UnsealedKeys,
+        namespace: NamespaceId,
+        path: &str,
+        ttl: Duration,
+    ) -> Result<Entry> {
+        let limits = self.mounts.namespaces.require(unsealed, namespace).await?;
+        let ttl = limits.limit_ttls(token::ttl::TtlBounds { default: ttl, max: ttl }).max;
         let now = self.access.time.for_access();
-        let entropy = &self.runtime.entropy;
-        let (id, accessor) = (token::id::new_service_id(entropy), self.new_accessor(unsealed, txn.namespace()).await?);
-        let hash = unsealed.secrets.salt.hash(&id);
         // Lists of leases and lookups of the wrapping token show its path.
         let stored_path = holdfast_base::telemetry::log::redact_token_in_path(path.to_string());
-        let mut entry = Entry {
-            accessor: accessor.clone(),
+        Ok(Entry {
+            accessor: self.new_accessor(unsealed, namespace).await?,
             policies: vec![POLICY.to_string()],
             path: stored_path.clone(),
             display_name: "token".to_string(),
@@ -201,25 +225,32 @@ impl Core {
             expires: Some(now.plus(ttl)),
             explicit_max_ttl: ttl,
             num_uses: 1,
-            namespace: txn.namespace().number(),
+            namespace: namespace.number(),
             wraps: Some(stored_path),
             ..Entry::default()
-        };
-        sources.store_in(&mut entry);
-        self.access.check_new_token(unsealed, txn, &entry).await?;
-        token_store::create(txn, &unsealed.secrets.salt, &hash, &entry);
-        let mount = self.cubbyhole_mount(unsealed).await?;
-        let mut cubbyhole = MountView::new(txn, mount.namespace, &mount.uuid);
-        let object = engine::encode(wrapped.to_record());
-        cubbyhole.put(&format!("{}{RECORD}", engine::prefix(&hash)), &object);
-        Ok(WrapInfo {
+        })
+    }
+
+    pub(super) async fn create_wrapping_token(
+        &self,
+        unsealed: &UnsealedKeys,
+        txn: &mut BarrierTxn,
+        path: &str,
+        entry: &Entry,
+    ) -> Result<(Hash, WrapInfo)> {
+        let id = token::id::new_service_id(&self.runtime.entropy);
+        let hash = unsealed.secrets.salt.hash(&id);
+        self.access.check_new_token(unsealed, txn, entry).await?;
+        token_store::create(txn, &unsealed.secrets.salt, &hash, entry);
+        let info = WrapInfo {
             token: id,
-            accessor,
-            ttl,
-            creation_time: now,
+            accessor: entry.accessor.clone(),
+            ttl: entry.creation_ttl,
+            creation_time: entry.created,
             creation_path: path.to_string(),
             wrapped_accessor: None,
-        })
+        };
+        Ok((hash, info))
     }
 
     /// Returns the mount that has the cubbyholes of all namespaces.
@@ -229,18 +260,13 @@ impl Core {
         Ok(std::sync::Arc::clone(&found.record))
     }
 
-    /// Returns the wrapping token from the body of a request, or else the caller's own token.
     pub(crate) async fn wrapping_token(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
     ) -> Result<(Hash, Entry)> {
-        let given = request.text("token")?.filter(|id| !id.is_empty());
-        let own = || request.token.as_ref().map(|own| own.danger_expose_text().to_string());
-        let id = given.or_else(own).ok_or_else(|| Error::invalid("missing \"token\" value in input"))?;
-        let salt = &unsealed.secrets.salt;
-        let hash = self.access.token_hash(unsealed, token::jwt::decode(salt, &id).as_deref().unwrap_or(&id)).await?;
+        let hash = self.access.token_hash(unsealed, &presented_id(&unsealed.secrets.salt, request)?).await?;
         let is_alive = |entry: &Entry| !entry.is_expired(self.access.time.for_access()) && !entry.is_used_up();
         let prefixes = self.access.revoked_prefixes(unsealed).await?;
         let found = token_store::get(txn, &hash).await?.filter(|entry| !prefixes.covers_token(entry));
@@ -257,14 +283,21 @@ impl Core {
     }
 
     /// Returns the wrapped response, and deletes it together with the token in one commit. So only one request can get
-    /// it.
+    /// it. The token of an approved request sets `approved` instead.
     pub(crate) async fn unwrap(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
+        approved: &mut Option<Box<ApprovedRequest>>,
     ) -> Result<Response> {
         let (hash, entry) = self.wrapping_token(unsealed, txn, request).await?;
+        if is_for_approval(&entry) {
+            let id = presented_id(&unsealed.secrets.salt, request)?;
+            *approved =
+                Some(Box::new(Box::pin(self.take_approved_request(unsealed, txn, request, (&id, &hash))).await?));
+            return Ok(Response::empty());
+        }
         let wrapped = self.take_wrapped_response(unsealed, txn, &hash, &entry).await?;
         if let Some(ttl) = request.requested_wrap_ttl() {
             let ttl = ttl.min(self.settings.max_lease_ttl);
@@ -284,6 +317,9 @@ impl Core {
         request: &Request,
     ) -> Result<Response> {
         let (hash, entry) = self.wrapping_token(unsealed, txn, request).await?;
+        if is_for_approval(&entry) {
+            return Err(Error::invalid("a request that waits for approval cannot be rewrapped"));
+        }
         let wrapped = self.take_wrapped_response(unsealed, txn, &hash, &entry).await?;
         let path = entry.wraps.clone().unwrap_or_default();
         let info =

@@ -91,7 +91,10 @@ impl Backend for AwsEngine {
             leases: Some(&IamUsers),
             periodic: Some(self),
             path_aliases: routes::PATH_ALIASES,
-            named_records: &[("role/", ObjectKind::Roles, "roles/")],
+            named_records: &[
+                ("role/", ObjectKind::Roles, "roles/"),
+                ("static-role/", ObjectKind::Roles, "static-roles/"),
+            ],
             unnamed_records: &["static-user/"],
             split_record: |record| {
                 let (name, mount, role) = (record.below("static-role")?, record.mount, record.json());

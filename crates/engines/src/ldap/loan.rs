@@ -180,18 +180,19 @@ pub(super) struct CheckOut {
 
 impl CheckOut {
     pub async fn execute(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
-        let note = self.answered_note();
+        let (note, id) = (self.attempt_note(), self.lease.loan.id.clone());
+        let had_open_attempt = self.is_answered(outside) == Some(false);
+        outside.kept.put(&note, Arc::new((id.clone(), false)));
         let done = self.set_password(outside).await;
-        if !matches!(done, Ok(_) | Err(Error::Unknown(_) | Error::Conflict)) {
-            outside.kept.put(&note, Arc::new(()));
+        if !had_open_attempt && !matches!(done, Err(Error::Unknown(_) | Error::Conflict)) {
+            outside.kept.put(&note, Arc::new((id, true)));
         }
         done
     }
 
     /// No client has received the new password, so it may stay.
     pub async fn roll_back(self, outside: &mut ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
-        let is_answered = outside.kept.get::<()>(&self.answered_note()).is_some();
-        outside.kept.forget(&self.answered_note());
+        let is_answered = self.is_answered(outside) == Some(true);
         let mut writes = release(outside.data, std::slice::from_ref(&self.lease.loan)).await?;
         if !writes.is_empty() && !is_answered {
             writes.push(self.lease.loan.rest(outside.now));
@@ -199,9 +200,15 @@ impl CheckOut {
         Ok(writes)
     }
 
-    /// Returns the name, in the mount's memory, of the fact that this check-out has failed and can have no later effect.
-    fn answered_note(&self) -> String {
-        format!("answered/{}", self.lease.loan.id)
+    /// Returns the name, in the mount's memory, of the account's latest check-out and of whether that was answered.
+    fn attempt_note(&self) -> String {
+        account_key("answered/", &self.lease.loan.account)
+    }
+
+    /// Returns whether the directory has answered each attempt, so that none has a later effect; `None` if none is known.
+    fn is_answered(&self, outside: &ExternalContext<'_>) -> Option<bool> {
+        let note = outside.kept.get::<(String, bool)>(&self.attempt_note())?;
+        (note.0 == self.lease.loan.id).then_some(note.1)
     }
 
     async fn set_password(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {

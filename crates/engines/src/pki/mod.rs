@@ -11,6 +11,7 @@ mod crl;
 mod cross_sign;
 mod csr_extensions;
 mod encoded;
+mod expiry;
 mod fetch;
 mod idna;
 mod import;
@@ -77,6 +78,7 @@ impl Backend for Pki {
             ],
             unnamed_records: &["crls/", "crl-texts/"],
             split_record: Objects::of_authority,
+            credentials: expiry::SOURCES,
             importer: Some(&Pki),
             migrated_objects: import::KINDS,
             ..Description::PLAIN

@@ -102,6 +102,7 @@ fn read_secret_id(stored: &Object) -> ImportResult<SecretId> {
     let request = stored.to_request();
     let limits = [stored.unsigned::<u64>("secret_id_num_uses")?, stored.unsigned("SecretIDNumUses")?];
     Ok(SecretId {
+        creator: String::new(),
         accessor: stored.text("secret_id_accessor")?,
         num_uses: limits.into_iter().filter(|uses| *uses > 0).min().unwrap_or(0),
         ttl: stored.duration("secret_id_ttl")?,

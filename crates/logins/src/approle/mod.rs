@@ -93,6 +93,7 @@ impl Backend for AppRole {
                 let name = format!("{}role/{role}/secret-id", record.mount);
                 Some(Objects::of(ObjectKind::Credentials, name, record.plain))
             },
+            credentials: &[secret_id::SOURCE],
             importer: Some(&AppRole),
             migrated_objects: import::KINDS,
             ..Description::PLAIN

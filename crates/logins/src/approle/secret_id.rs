@@ -15,6 +15,7 @@ use crate::roles;
 use holdfast_backend::import::salted_hmac;
 use holdfast_backend::logical::route::FieldKind;
 use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_backend::objects::{Credential, CredentialKind, CredentialSource};
 use holdfast_backend::{Call, MountTxn, fields, json as record};
 use holdfast_base::cidr::Cidr;
 use holdfast_base::runtime::UnixTime;
@@ -47,6 +48,9 @@ pub(super) struct SecretId {
     pub metadata: BTreeMap<String, String>,
     pub cidrs: Networks,
     pub token_cidrs: Networks,
+    /// The id of the entity that has created it; empty for none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub creator: String,
 }
 
 impl SecretId {
@@ -228,6 +232,7 @@ async fn store(call: Call<'_>, role: &Role, id: String) -> Result<Response> {
         metadata: parse_metadata(request)?,
         cidrs,
         token_cidrs,
+        creator: call.caller.map(|caller| caller.responsible_entity().to_string()).unwrap_or_default(),
     };
     let salt = Salt::get_or_create(call.txn, call.entropy).await?;
     let place = SecretIdLocation::of(call.txn, &salt, role, &id).await?;
@@ -296,6 +301,28 @@ fn secret_id_to_json(secret: &SecretId) -> Value {
         "cidr_list": secret.cidrs.to_strings(),
         "token_bound_cidrs": secret.token_cidrs.to_strings(),
     })
+}
+
+pub(super) const SOURCE: CredentialSource = CredentialSource {
+    start: RECORDS,
+    kind: CredentialKind::SecretId,
+    read: |txn, key, roles| Box::pin(describe(txn, key, roles)),
+};
+
+async fn describe(txn: &mut dyn MountTxn, key: &str, roles: &BTreeMap<String, String>) -> Result<Vec<Credential>> {
+    let role = key.split('/').nth(1).and_then(|uuid| roles.get(uuid));
+    let found = record::get::<SecretId>(txn, key).await?.zip(role).map(|(secret, role)| Credential {
+        folder: format!("role/{role}/secret-id/"),
+        revocation: Some((
+            format!("role/{role}/secret-id-accessor/destroy"),
+            json!({ "secret_id_accessor": secret.accessor }),
+        )),
+        name: secret.accessor,
+        label: String::new(),
+        expires: secret.expires.map(UnixTime),
+        creator: secret.creator,
+    });
+    Ok(Vec::from_iter(found))
 }
 
 /// Marks the secret ids of a deleted role for deletion by the periodic work.

@@ -106,6 +106,15 @@ pub struct RequestDetails {
     pub caseless: Vec<usize>,
     /// Id and path of the namespace of each further layer of these rules.
     pub lower_namespaces: Vec<(String, String)>,
+    pub approval: Option<ApprovalDetails>,
+}
+
+#[derive(Debug)]
+pub enum ApprovalDetails {
+    /// The request does not run, but waits.
+    Needed,
+    /// The accessor of the request's wrapping token, and the ids of the entities that have approved it.
+    Given { accessor: String, approvers: Vec<String> },
 }
 
 impl RequestDetails {
@@ -429,6 +438,15 @@ fn write_request(
     }
     if let Some(source) = snapshot::recovery_source(request) {
         shown.write_value("recover_source_path", &redactor.redact_path(source));
+    }
+    if let Some(approval) = &details.approval {
+        let mut group = ObjectWriter::begin(shown.begin_field("control_group"));
+        group.write_value("approved", &matches!(approval, ApprovalDetails::Given { .. }));
+        if let ApprovalDetails::Given { accessor, approvers } = approval {
+            redactor.write_accessor(group.begin_field("accessor"), accessor);
+            group.write_value("approvers", approvers);
+        }
+        group.end();
     }
     if !details.related.is_empty() {
         let paths: BTreeSet<_> = details.related.iter().map(|related| redactor.redact_path(&related.path)).collect();

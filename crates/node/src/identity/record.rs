@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::views::{memory_of_map, memory_of_texts};
-use holdfast_base::records::codec::Record;
+use holdfast_base::records::codec::{AddedFields, Record};
 use holdfast_base::runtime::UnixTime;
+
+/// The cluster version that has temporary memberships.
+const TEMPORARY_VERSION: u32 = 8;
 
 /// A person or program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +33,18 @@ pub struct Entity {
     pub merged: Vec<String>,
     pub created: UnixTime,
     pub updated: UnixTime,
+    /// Further groups. One that has ended stays here until the entity gets another. Format 2.
+    pub temporary: Vec<TemporaryMembership>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TemporaryMembership {
+    /// Id of the group.
+    pub group: String,
+    pub expires: UnixTime,
+    pub reason: String,
+    /// Display name of the token that has granted it.
+    pub granted_by: String,
 }
 
 /// Name of an entity or a group at an auth mount.
@@ -82,7 +97,8 @@ impl Group {
 
 impl Entity {
     pub(super) fn size_in_memory(&self) -> usize {
-        let lists = memory_of_texts([&self.policies, &self.groups, &self.merged].into_iter().flatten());
+        let lists = memory_of_texts([&self.policies, &self.groups, &self.merged].into_iter().flatten())
+            + memory_of_texts(self.temporary.iter().flat_map(|it| [&it.group, &it.reason, &it.granted_by]));
         lists + memory_of_map(&self.metadata) + self.aliases.iter().map(Alias::size_in_memory).sum::<usize>()
     }
 }
@@ -95,6 +111,15 @@ impl Alias {
 
 impl Record for Entity {
     const NAME: &'static str = "entity";
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 1 }];
+
+    fn format(&self) -> u8 {
+        if self.temporary.is_empty() { 1 } else { 2 }
+    }
+
+    fn required_version(&self) -> u32 {
+        if self.temporary.is_empty() { 0 } else { TEMPORARY_VERSION }
+    }
 }
 
 impl Record for Group {
@@ -102,8 +127,32 @@ impl Record for Group {
 }
 
 impl Entity {
+    /// Returns the ids of the groups that contain the entity directly at this time.
+    pub fn groups_at(&self, now: UnixTime) -> Vec<String> {
+        let temporary = self.temporary.iter().filter(|it| it.expires > now && !self.groups.contains(&it.group));
+        self.groups.iter().chain(temporary.map(|it| &it.group)).cloned().collect()
+    }
+
     /// Returns the alias at a mount.
     pub fn alias_at(&self, accessor: &str) -> Option<&Alias> {
         self.aliases.iter().find(|alias| alias.mount_accessor == accessor)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_base::records::codec;
+
+    #[test]
+    fn golden_bytes() {
+        let first = Entity { id: "i".into(), groups: vec!["g".into()], ..Entity::default() };
+        codec::assert_stored_as(&first, "0101690000000000010167000000");
+        let membership =
+            TemporaryMembership { group: "t".into(), expires: UnixTime(1), reason: "r".into(), granted_by: "b".into() };
+        codec::assert_stored_as(
+            &Entity { temporary: vec![membership], ..first },
+            "02016900000000000101670000000101740201720162",
+        );
     }
 }

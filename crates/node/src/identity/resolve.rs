@@ -160,7 +160,7 @@ impl EntityCache {
     /// Returns all groups of an entity that this transaction may have created or changed.
     pub async fn groups_in_txn(&self, txn: &mut BarrierTxn, entity: &Entity) -> Result<Vec<Group>> {
         let mut direct = Vec::new();
-        for id in &pending_members::with_present_groups(txn, entity).await?.groups {
+        for id in &pending_members::with_present_groups(txn, entity).await?.groups_at(self.state.time.for_access()) {
             let group = store::group(txn, id).await?;
             direct.extend(group.filter(|group| keeps_member(group, entity)).map(|group| group.id));
         }
@@ -189,8 +189,8 @@ impl EntityCache {
         if marks.contains_key(&mark) {
             found.record = Arc::new(Box::pin(pending_members::apply(txn, &found.record)).await?);
         }
-        let groups =
-            self.load_groups(unsealed, txn, found.record.groups.clone(), Some(&found.record), &mut None).await?;
+        let direct = found.record.groups_at(self.state.time.for_access());
+        let groups = self.load_groups(unsealed, txn, direct, Some(&found.record), &mut None).await?;
         let of_groups = groups.iter().flat_map(|group| &group.record.policies);
         let policies = normalize_list(found.record.policies.iter().chain(of_groups));
         Ok(Some(Identity { policies, entity: Some(found), groups }))

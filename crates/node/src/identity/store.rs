@@ -10,6 +10,7 @@ use crate::record_writer::RecordWriter;
 use holdfast_backend::token::id::Salt;
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::runtime::UnixTime;
 use holdfast_raft::barrier::{BarrierError, BarrierTxn};
 
 /// Returns the key of an entity's record.
@@ -64,6 +65,20 @@ fn member_key(group: &str, entity: &str) -> Bytes {
 /// Returns the prefix of the index keys of a group's entities. The rest of each key is the entity's id.
 pub fn members_prefix(group: &str) -> Bytes {
     member_key(group, "")
+}
+
+/// The index of temporary members is sorted by their ends, so that a reader skips those that have ended.
+fn temporary_key(group: &str, expires: UnixTime, entity: &str) -> Bytes {
+    schema::key(Kind::GroupMember, format!("~temporary/{group}/{:020}/{entity}", expires.0.max(0)).as_bytes())
+}
+
+fn temporary_keys(entity: &Entity) -> impl Iterator<Item = Bytes> {
+    entity.temporary.iter().map(|it| temporary_key(&it.group, it.expires, &entity.id))
+}
+
+/// Returns the range of the index keys of a group's present temporary members. Each ends with a slash and the entity's id.
+pub fn temporary_members_range(group: &str, now: UnixTime) -> (Bytes, Bytes) {
+    (temporary_key(group, now, ""), temporary_key(group, UnixTime(i64::MAX), ""))
 }
 
 async fn read<T: Record>(txn: &mut BarrierTxn, key: &[u8]) -> Result<Option<T>, BarrierError> {
@@ -220,6 +235,7 @@ pub fn change_entity(txn: &mut BarrierTxn, old: Option<&Entity>, new: Option<&En
         old.aliases.iter().for_each(|alias| unindex_alias(txn, Kind::EntityAlias, alias, &old.id));
         old.groups.iter().for_each(|group| txn.delete(member_key(group, &old.id)));
         old.merged.iter().for_each(|merged| txn.delete(alias_id_key(merged)));
+        temporary_keys(old).for_each(|key| txn.delete(key));
         txn.delete(entity_key(&old.id));
     }
     if let Some(new) = new {
@@ -244,7 +260,11 @@ fn update_entity(txn: &mut BarrierTxn, old: &Entity, new: &Entity) {
         old.merged.iter().for_each(|merged| txn.delete(alias_id_key(merged)));
         new.merged.iter().for_each(|merged| txn.put(alias_id_key(merged), new.id.as_bytes()));
     }
-    txn.put(entity_key(&new.id), &codec::encode(new));
+    if old.temporary != new.temporary {
+        temporary_keys(old).for_each(|key| txn.delete(key));
+        temporary_keys(new).for_each(|key| txn.put(key, b""));
+    }
+    txn.put_record(entity_key(&new.id), new);
 }
 
 /// Writes a new entity with all index entries.

@@ -7,6 +7,7 @@ pub mod commit;
 pub mod conflicts;
 mod keyring_check;
 pub mod policies;
+pub mod policy_history;
 pub mod reader;
 pub mod settings;
 #[cfg(any(test, feature = "testing"))]
@@ -46,6 +47,10 @@ impl SharedState {
     /// Returns the state that is applied on this node.
     pub fn replicated(&self) -> &State {
         self.raft.state()
+    }
+
+    pub fn cluster_version(&self) -> u32 {
+        self.raft.cluster_version()
     }
 
     pub fn metrics(&self) -> &Metrics {

@@ -1,6 +1,7 @@
 //! Records of policies and their storage keys.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -105,9 +106,19 @@ impl PolicyDefaults {
 pub struct PolicyRecord {
     pub stored: StoredPolicy,
     pub parsed: Arc<Policy>,
+    used_on: AtomicU32,
 }
 
 impl PolicyRecord {
+    pub fn new(stored: StoredPolicy, parsed: Policy) -> PolicyRecord {
+        PolicyRecord { stored, parsed: Arc::new(parsed), used_on: AtomicU32::new(0) }
+    }
+
+    /// Returns true for the first call with this day, so that only one request of a day pays for noting the use.
+    pub fn is_first_use(&self, day: u32) -> bool {
+        self.used_on.load(Ordering::Relaxed) != day && self.used_on.swap(day, Ordering::Relaxed) != day
+    }
+
     /// Decodes a record that is stored under `key`.
     ///
     /// # Errors
@@ -122,7 +133,7 @@ impl PolicyRecord {
         if !stored.has_list_words {
             parsed.rules.iter_mut().for_each(|rule| rule.capabilities.remove(Capability::Scan));
         }
-        Ok(PolicyRecord { stored, parsed: Arc::new(parsed) })
+        Ok(PolicyRecord::new(stored, parsed))
     }
 }
 

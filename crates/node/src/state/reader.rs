@@ -68,6 +68,11 @@ impl<'a> NamespaceReader<'a> {
         TokenPages { state: self.state, pages: pages.after(after), is_index, unread: VecDeque::new() }
     }
 
+    /// Starts to read the index of tokens by path. Its keys belong to the cluster, and `prefix` names the namespace.
+    pub fn token_path_pages(self, prefix: &[u8]) -> PageCursor<'a> {
+        self.state.pages(prefix)
+    }
+
     fn local_keys(self, stored: Vec<Bytes>) -> Vec<Bytes> {
         stored.into_iter().map(|key| self.namespace.local_key(key)).collect()
     }

@@ -228,6 +228,12 @@ impl Txn {
     }
 
     /// Returns whether there is nothing to commit.
+    /// Returns the stored keys of the records that the transaction has found or written.
+    pub fn touched_keys(&self) -> impl Iterator<Item = &[u8]> {
+        let found = self.checks.iter().filter(|(_, revision)| **revision > 0).map(|(key, _)| key);
+        found.chain(self.writes.keys()).map(|key| &key[..])
+    }
+
     pub fn is_read_only(&self) -> bool {
         self.writes.is_empty()
     }

@@ -87,6 +87,8 @@ messages! {
     Clock = 90,
     /// Asks for the receiver's journal.
     Journal = 91,
+    /// Asks for the objects that the receiver's requests have used.
+    Uses = 92,
 }
 
 impl MessageKind {
@@ -113,6 +115,7 @@ impl MessageKind {
             | MessageKind::SnapshotFinish
             | MessageKind::Restore
             | MessageKind::Journal
+            | MessageKind::Uses
             | MessageKind::Replicate => 3,
             _ => 0,
         }

@@ -156,6 +156,9 @@ fn draw_kv_load(draw: &SeededRng) -> Value {
         load.insert("subscribers".into(), toml_integer(1 + draw.number_below(2)));
         load.insert("agents".into(), toml_integer(draw.number_below(2)));
     }
+    if draw.one_in(4) {
+        load.insert("requesters".into(), toml_integer(1 + draw.number_below(2)));
+    }
     load.into()
 }
 

@@ -125,12 +125,13 @@ async fn entity_response(core: &Core, context: &mut EndpointContext<'_>, entity:
     for alias in &entity.aliases {
         aliases.push(alias_to_json(core, context, alias, &entity.id).await?);
     }
-    let inherited = ancestors_of_groups(context, &entity.groups).await?;
-    let all: Vec<&String> = entity.groups.iter().chain(&inherited).collect();
+    let direct = entity.groups_at(context.now);
+    let inherited = ancestors_of_groups(context, &direct).await?;
+    let all: Vec<&String> = direct.iter().chain(&inherited).collect();
     Ok(Response::data(json!({
         "aliases": aliases,
         "creation_time": entity.created.rfc3339(),
-        "direct_group_ids": entity.groups,
+        "direct_group_ids": direct,
         "disabled": entity.disabled,
         "group_ids": all,
         "id": entity.id,
@@ -236,6 +237,7 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
             }
         }
         merged.groups.extend(ended.groups.iter().cloned());
+        merged.temporary.extend(ended.temporary.iter().cloned());
         changed_groups.extend(ended.groups.iter().cloned());
         lost_policies.extend(ended.policies.iter().cloned());
         merged.merged.push(ended.id.clone());
@@ -256,6 +258,8 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
     }
     merged.groups.sort();
     merged.groups.dedup();
+    merged.temporary.sort_by_key(|it| (it.group.clone(), std::cmp::Reverse(it.expires)));
+    merged.temporary.dedup_by(|later, first| later.group == first.group);
     merged.updated = context.now;
     store::change_entity(context.txn, Some(&old), Some(&merged));
     let kept_policies = core.access.entities.policies_in_txn(context.txn, &merged).await?;

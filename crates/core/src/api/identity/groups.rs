@@ -170,7 +170,7 @@ async fn group_response(core: &Core, context: &mut EndpointContext<'_>, group: &
     entities.extend(upper_members::present_ids(core, context, MemberKind::Entity, &upper.entities).await?);
     groups.extend(upper_members::present_ids(core, context, MemberKind::Group, &upper.groups).await?);
     let or_null = |list: &[String]| if list.is_empty() { Value::Null } else { json!(list) };
-    Ok(Response::data(json!({
+    let mut shown = json!({
         "alias": alias,
         "creation_time": group.created.rfc3339(),
         "id": group.id,
@@ -184,7 +184,12 @@ async fn group_response(core: &Core, context: &mut EndpointContext<'_>, group: &
         "parent_group_ids": or_null(&group.parents),
         "policies": or_null(&group.policies),
         "type": if group.external { "external" } else { "internal" },
-    })))
+    });
+    let temporary = super::temporary::members(core, context, &group.id).await?;
+    if !temporary.is_empty() {
+        shown["temporary_members"] = temporary.into();
+    }
+    Ok(Response::data(shown))
 }
 
 pub(super) async fn delete_group(core: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {

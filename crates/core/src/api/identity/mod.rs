@@ -8,6 +8,7 @@ pub(crate) mod mfa;
 pub mod oidc;
 pub(super) mod records;
 mod routes;
+mod temporary;
 mod upper_members;
 
 use serde_json::{Value, json};
@@ -34,7 +35,8 @@ enum LookupBy {
     Name,
 }
 
-static TABLES: &[&[Endpoint]] = &[routes::ENDPOINTS, oidc::ENDPOINTS, oidc::PROVIDER_ENDPOINTS, mfa::ENDPOINTS];
+static TABLES: &[&[Endpoint]] =
+    &[routes::ENDPOINTS, temporary::ENDPOINTS, oidc::ENDPOINTS, oidc::PROVIDER_ENDPOINTS, mfa::ENDPOINTS];
 
 pub(crate) fn rows() -> impl Iterator<Item = &'static Endpoint> {
     TABLES.iter().copied().flatten()

@@ -109,6 +109,7 @@ const GROUP_SHOWN: &[Field] = &[
     Field::new("alias", FieldKind::Any, "Name of the group at an auth mount."),
     Field::new("member_entity_ids", FieldKind::List, "Ids of the entities in the group."),
     Field::new("member_group_ids", FieldKind::List, "Ids of the groups in the group."),
+    Field::new("temporary_members", FieldKind::Any, super::temporary::MEMBERS),
     Field::new("parent_group_ids", FieldKind::List, "Ids of the groups that contain this group.")
         .names_from("group/id"),
     Field::new("modify_index", FieldKind::Integer, "Always 1.").deprecated(),

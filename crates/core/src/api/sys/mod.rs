@@ -1,6 +1,7 @@
 //! `sys/*`: the server's own endpoints, one file for each area. Each area has a table of its endpoints with the
 //! functions that serve them; help, the OpenAPI document, audit and forwarding read the same tables.
 
+mod approvals;
 pub mod audit;
 pub mod autopilot;
 mod capabilities;
@@ -28,8 +29,9 @@ mod openapi;
 mod password_policies;
 mod plugins;
 pub(crate) mod policies;
-mod policy_analysis;
+pub mod policy_analysis;
 mod policy_defaults;
+mod policy_history;
 mod public;
 pub(super) mod quotas;
 mod rekey;
@@ -58,6 +60,8 @@ static TABLES: &[&[Endpoint]] = &[
     features::ENDPOINTS,
     policies::ENDPOINTS,
     policy_analysis::ENDPOINTS,
+    policy_history::ENDPOINTS,
+    approvals::ENDPOINTS,
     password_policies::ENDPOINTS,
     capabilities::ENDPOINTS,
     wrapping::ENDPOINTS,

@@ -15,11 +15,13 @@ use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::aliases::find_denial;
 use holdfast_backend::policy::parse::depends_on_slashes;
 use holdfast_backend::policy::{self, Policy};
+use holdfast_backend::token::Entry;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::telemetry::Metric;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::state::policies::{PolicyDefaults, PolicyRecord, StoredPolicy, expiry_key_in, key};
+use holdfast_node::state::policy_history::PolicyVersion;
 use holdfast_node::state::views::VersionedRecord;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -114,7 +116,7 @@ const COUNT: Field =
     Field::new("version", FieldKind::Integer, "Version of the policy, which each write increases by one.");
 const MODIFIED: Field = Field::new("modified", FieldKind::Text, "When the policy was last written (RFC 3339).");
 const NAMES: Field = Field::new("policies", FieldKind::List, "The same names as in `keys`.");
-const TEXT: Field =
+pub(super) const TEXT: Field =
     Field::new("policy", FieldKind::Text, "The policy in HCL or JSON, optionally encoded in base64.").user_data();
 const RULES: Field = Field::new("rules", FieldKind::Text, "Older name of \"policy\".").user_data();
 const CAS: Field = Field::new(
@@ -130,14 +132,14 @@ const TTL: Field = Field::new(
     FieldKind::Duration,
     "Time until the policy expires. Without `ttl` and `expiration` it never expires.",
 );
-const EXPIRATION: Field =
+pub(super) const EXPIRATION: Field =
     Field::new("expiration", FieldKind::Text, "When the policy expires (RFC 3339, or seconds since 1970).");
-const SLASHES: Field = Field::new(
+pub(super) const SLASHES: Field = Field::new(
     "allow_slashes_in_identity_templates",
     FieldKind::Flag,
     "Whether values in place of templates may contain slashes.",
 );
-const WILDCARDS: Field = Field::new(
+pub(super) const WILDCARDS: Field = Field::new(
     "allow_wildcards_in_identity_templates",
     FieldKind::Flag,
     "Whether values in place of templates may contain `*` and `+`.",
@@ -241,7 +243,7 @@ pub(crate) async fn recover_policy(
     core: &Core,
     unsealed: &UnsealedKeys,
     txn: &mut BarrierTxn,
-    name: &str,
+    (name, author): (&str, &Entry),
     snapshot: &mut BarrierTxn,
     source: &str,
 ) -> Result<()> {
@@ -257,7 +259,7 @@ pub(crate) async fn recover_policy(
             return Ok(());
         }
     }
-    store_policy(txn, &Request::internal(""), new, found.as_ref())
+    store_policy(core, txn, (&Request::internal(""), author), new, found.as_ref()).await
 }
 
 async fn write_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -272,7 +274,7 @@ async fn write_policy_legacy(core: &Core, context: &mut EndpointContext<'_>) -> 
 /// Writes a policy. `rules` is its text if the request uses the older name.
 async fn write_policy_text(core: &Core, context: &mut EndpointContext<'_>, rules: Option<String>) -> Result<Response> {
     let name = policy::name::check_writable(context.param()).map_err(|error| Error::invalid(error.to_string()))?;
-    let EndpointContext { unsealed, ref mut txn, request, now, .. } = *context;
+    let EndpointContext { unsealed, ref mut txn, request, authorized, now, .. } = *context;
     let is_old = request.text("policy")?.is_none_or(|text| text.is_empty()) && rules.is_some();
     let text = match request.text("policy")?.filter(|text| !text.is_empty()).or(rules) {
         Some(text) if !text.is_empty() => decode_base64(text),
@@ -287,7 +289,7 @@ async fn write_policy_text(core: &Core, context: &mut EndpointContext<'_>, rules
         return Err(Error::invalid("check-and-set parameter required for this call"));
     }
     check_cas(cas, present)?;
-    let mut new = with_text(new, text)?;
+    let mut new = with_text(txn, new, text)?;
     // Vault's tools do not know these settings, so their writes must not reset them.
     new.wildcards_in_templates = present.is_some_and(|present| present.wildcards_in_templates);
     new.slashes_in_templates = match present {
@@ -296,32 +298,38 @@ async fn write_policy_text(core: &Core, context: &mut EndpointContext<'_>, rules
         }
         _ => depends_on_slashes(&new.text) && PolicyDefaults::read(txn).await?.slashes_in_templates,
     };
-    let response = Response { warnings: scan_warning(&new), ..Response::default() };
-    store_policy(txn, request, new, found.as_ref())?;
+    let mut response = Response { warnings: scan_warning(&new), ..Response::default() };
+    if present.is_some_and(|present| present.expires.is_some()) && requested_expiry(request, now)?.is_none() {
+        response = response.warn("The policy had an expiration, and has none now: give ttl or expiration to keep one.");
+    }
+    store_policy(core, txn, (request, &authorized.caller()?.entry), new, found.as_ref()).await?;
     Ok(if is_old { response.warn("'rules' is deprecated, please use 'policy' instead") } else { response })
 }
 
 async fn patch_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let name =
         policy::name::check_writable(&requested_name(context)).map_err(|error| Error::invalid(error.to_string()))?;
-    let EndpointContext { unsealed, ref mut txn, request, now, .. } = *context;
+    let EndpointContext { unsealed, ref mut txn, request, authorized, now, .. } = *context;
     let found = core.access.policy_record(unsealed, txn.namespace(), &name).await?;
     let present = unexpired_policy(found.as_ref(), now).ok_or_else(|| Error::invalid("policy not found"))?;
     let mut patched = StoredPolicy { modified: now, ..present.clone() };
     check_cas(request.integer("cas")?, Some(present))?;
     match request.text("policy")? {
         Some(text) if text.is_empty() => return Err(Error::invalid(NO_TEXT)),
-        Some(text) => patched = with_text(patched, decode_base64(text))?,
+        Some(text) => patched = with_text(txn, patched, decode_base64(text))?,
         None => {}
     }
     let response = Response { warnings: scan_warning(&patched), ..Response::default() };
-    store_policy(txn, request, patched, found.as_ref())?;
+    store_policy(core, txn, (request, &authorized.caller()?.entry), patched, found.as_ref()).await?;
     Ok(response)
 }
 
 /// Checks a text and gives it to the policy.
-fn with_text(policy: StoredPolicy, text: String) -> Result<StoredPolicy> {
+fn with_text(txn: &mut BarrierTxn, policy: StoredPolicy, text: String) -> Result<StoredPolicy> {
     let parsed = Policy::parse(&policy.name, &text).map_err(|error| Error::invalid(error.to_string()))?;
+    if parsed.has_control_groups() {
+        txn.raw_txn().require_cluster_version(policy::control_group::CLUSTER_VERSION);
+    }
     Ok(StoredPolicy { text, has_list_words: parsed.grants_scan() || parsed.has_list_keys(), ..policy })
 }
 
@@ -337,7 +345,7 @@ fn scan_warning(stored: &StoredPolicy) -> Vec<String> {
 
 async fn delete_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let name = requested_name(context);
-    let EndpointContext { unsealed, ref mut txn, .. } = *context;
+    let EndpointContext { unsealed, ref mut txn, authorized, now, .. } = *context;
     if name.is_empty() {
         return Err(Error::Unsupported);
     }
@@ -345,6 +353,8 @@ async fn delete_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result
     if let Some(found) = core.access.policy_record(unsealed, txn.namespace(), &name).await? {
         txn.expect_revision(&key(&name), found.revision);
         update_expiry_index(txn, &name, found.record.stored.expires, None);
+        let deletion = PolicyVersion::new(None, now, Some(&authorized.caller()?.entry));
+        core.access.add_to_history(txn, &name, Some(&found.record.stored), deletion).await?;
         txn.delete(key(&name));
     }
     Ok(Response::empty())
@@ -378,9 +388,10 @@ fn unexpired_policy(found: Option<&VersionedRecord<PolicyRecord>>, now: UnixTime
 
 /// Applies the request to `policy` and writes the result as the next version. The commit fails if the stored record is
 /// no longer `found`, which the request was checked against.
-fn store_policy(
+async fn store_policy(
+    core: &Core,
     txn: &mut BarrierTxn,
-    request: &Request,
+    (request, author): (&Request, &Entry),
     mut policy: StoredPolicy,
     found: Option<&VersionedRecord<PolicyRecord>>,
 ) -> Result<()> {
@@ -399,7 +410,8 @@ fn store_policy(
     let key = key(&policy.name);
     txn.expect_revision(&key, found.map_or(0, |found| found.revision));
     txn.put_record(key, &policy);
-    Ok(())
+    let version = PolicyVersion::new(Some(&policy), policy.modified, Some(author));
+    core.access.add_to_history(txn, &policy.name, found.map(|found| &found.record.stored), version).await
 }
 
 /// Moves a policy in the index of expirations.

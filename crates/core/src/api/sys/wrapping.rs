@@ -48,7 +48,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "wrapping/unwrap",
         about: "Unwrapping of an answer, which is possible only once: it ends the wrapping token.",
         fields: &[TOKEN],
-        verbs: &[update("Returns the wrapped answer.", serve!(unwrap))
+        verbs: &[update("Returns the wrapped answer, or runs an approved request.", serve!(unwrap))
             .in_namespaces()
             .in_rehearsal()
             .acts_on(Subject::WrappingCaller)
@@ -99,7 +99,7 @@ async fn look_up_wrapping_token(core: &Core, request: &Request) -> Result<Respon
 }
 
 async fn unwrap(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    core.unwrap(context.unsealed, context.txn, context.request).await
+    core.unwrap(context.unsealed, context.txn, context.request, &mut context.approved).await
 }
 
 async fn rewrap(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

@@ -11,6 +11,7 @@ use crate::api::token::roles::find_role;
 use crate::request::issued_token;
 use crate::request::lease_counts::LeaseRequest;
 use crate::request::source_entities::SourceEntities;
+use crate::request::uses::ObjectId;
 use holdfast_backend::Alias;
 use holdfast_backend::policy::name;
 use holdfast_backend::token::role::TokenType;
@@ -21,8 +22,8 @@ use holdfast_node::token_store;
 const CUSTOM_ID_BYTES_MAX: usize = 512;
 
 /// Clients create an orphan so that it outlives its creator.
-const BOUND_ORPHAN: &str = "This orphan is derived from an entity of a namespace above. It stops working if that entity is \
-                            disabled or deleted.";
+const BOUND_ORPHAN: &str = "This orphan is a batch token, or is derived from an entity of a namespace above. It stops working \
+                            if the entity of its creator is disabled or deleted.";
 
 /// Vault binds such a token to no network.
 const INHERITED_NETWORKS: &str =
@@ -85,7 +86,18 @@ pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orpha
         None if entry.entity_id.is_empty() => {}
         None => entry.identity_policies.clone_from(&context.authorized.caller()?.identity.policies),
     }
-    let sources = SourceEntities::of_new_token(context.authorized.caller()?, context.namespace());
+    // A token with an entity alias also outlives its creator, if it is an orphan.
+    let creator = context.authorized.caller()?.entry.responsible_entity();
+    if !entry.batch && entry.entity_id != creator && core.raft.cluster_version() >= Entry::CREATOR_VERSION {
+        entry.creator = creator.to_string();
+    }
+    if let Some(name) = role_name {
+        core.access.uses.note(ObjectId::of_token_role(context.namespace(), &name.to_lowercase()));
+    }
+    let mut sources = SourceEntities::of_new_token(context.authorized.caller()?, context.namespace());
+    if entry.batch && entry.parent.is_none() {
+        sources.add_batch_creator(&context.authorized.caller()?.entry, &entry);
+    }
     if sources.store_in(&mut entry) && entry.parent.is_none() {
         warnings.push(BOUND_ORPHAN.to_string());
     }

@@ -100,6 +100,7 @@ impl Attempt<'_> {
             contract,
             caseless: &caseless,
             recovery_needs_sudo: target.endpoint.is_some_and(BuiltinEndpoint::recovery_needs_sudo),
+            approved: self.state.approved.as_ref(),
         };
         Ok(match core.access.authorize(unsealed, txn, caller, asked).await {
             Ok(allowed) if target.source.is_recovery() => {

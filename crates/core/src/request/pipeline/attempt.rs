@@ -63,6 +63,11 @@ impl<'a> Attempt<'a> {
                 state.record_time(core, RequestStep::Raft);
                 committed.map(|()| response)?
             }
+            NextStep::RunApproved(approved) => {
+                Box::pin(core.state.commit(txn)).await?;
+                state.unwrapped = Some(approved);
+                Response::empty()
+            }
             NextStep::QueryExternal(mount, question) => {
                 state.external_questions += 1;
                 if state.external_questions > limits::QUESTIONS_MAX {

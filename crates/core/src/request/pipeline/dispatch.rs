@@ -7,6 +7,7 @@ use crate::Core;
 use crate::api::endpoint::call_builtin;
 use crate::api::sys::help::help;
 use crate::journal::event::LOCKOUT;
+use crate::request::approvals::Approval;
 use crate::request::audit::AuditReceipt;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::external::NextStep;
@@ -83,6 +84,9 @@ impl Attempt<'_> {
         let took = state.record_time(core, RequestStep::Engine).saturating_sub(began);
         core.record_request_metrics(request, state.target.operation_spec, &authorized.mount, took, response);
         let mut next = done?;
+        if !matches!(next, NextStep::QueryExternal(..)) {
+            core.note_uses(txn, authorized);
+        }
         if let (NextStep::Respond(response), Some(receipt)) = (&mut next, &mut state.audit_receipt) {
             let is_audited = response.auth.is_some() && core.auditing.broker.is_on();
             receipt.issued = issued_token::take(response, is_audited);
@@ -107,6 +111,11 @@ impl Attempt<'_> {
 
 impl Dispatch<'_> {
     async fn run(mut self) -> Result<NextStep> {
+        let Dispatch { core, request, unsealed, authorized, .. } = self;
+        if let Some(Approval::Needed(conditions, ttl)) = authorized.approval.as_deref() {
+            let asked = core.ask_for_approval(unsealed, self.txn, request, authorized, (conditions, *ttl));
+            return Box::pin(asked).await.map(NextStep::Respond);
+        }
         let mut snapshot_txn;
         match &self.authorized.source {
             _ if self.request.operation == Operation::Help => {

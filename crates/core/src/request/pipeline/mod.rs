@@ -41,12 +41,14 @@ pub use resend::may_resend;
 pub use tenants::tenant_of_body;
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
 use crate::Core;
 use crate::api::endpoint::AnonymousAccess;
+use crate::request::approvals::ApprovedRequest;
 use crate::request::lease_counts::with_reservations;
 use crate::request::pipeline::admission::{check_rate_limits_early, refuse_unresolved};
 use crate::request::pipeline::consistency::explain_if_replaced;
@@ -68,14 +70,14 @@ use holdfast_node::replication::secondary_error;
 // An `async fn` would be compiled again, with all that it awaits, by each crate that calls it.
 #[inline(never)]
 pub fn process_request<'a>(core: &'a Core, request: &'a Request) -> BoxFuture<'a, Result<Response>> {
-    holdfast_raft::in_scope!("request", boxed box_in_place(|| run_and_measure(core, request, None, false)))
+    holdfast_raft::in_scope!("request", boxed box_in_place(|| run_and_measure(core, request, Origin::Client, false)))
 }
 
 /// Like [`process_request`], for an answer that is only encoded and sent. Its data may be JSON text
 /// ([`holdfast_backend::logical::data_text`]).
 #[inline(never)]
 pub fn process_http_request<'a>(core: &'a Core, request: &'a Request) -> BoxFuture<'a, Result<Response>> {
-    holdfast_raft::in_scope!("request", boxed box_in_place(|| run_and_measure(core, request, None, request.wrap_ttl.is_none())))
+    holdfast_raft::in_scope!("request", boxed box_in_place(|| run_and_measure(core, request, Origin::Client, request.wrap_ttl.is_none())))
 }
 
 /// Serves a request of the `initialize` stanzas. If its transaction writes, it also stores that the request is done.
@@ -88,19 +90,43 @@ pub fn process_init_request<'a>(
     request: &'a Request,
     name: &RequestName,
 ) -> BoxFuture<'a, Result<Response>> {
-    Box::pin(run_and_measure(core, request, Some(Box::new(name.clone())), false))
+    Box::pin(run_and_measure(core, request, Origin::Init(Box::new(name.clone())), false))
+}
+
+/// Runs the request whose wrapping token an unwrap has spent. It is never forwarded or sent again.
+fn run_approved(core: &Core, approved: Arc<ApprovedRequest>) -> BoxFuture<'_, Result<Response>> {
+    const SPENT: &str = "the approval is spent: ask again";
+    Box::pin(async move {
+        let outcome = run_and_measure(core, &approved.request, Origin::Approval(Arc::clone(&approved)), false).await;
+        outcome.map_err(|error| match error {
+            Error::Invalid(reasons) => Error::Invalid([reasons, vec![SPENT.into()]].concat()),
+            Error::Denied(reasons) => Error::Denied([reasons, vec![SPENT.into()]].concat()),
+            // After a 429 or a 503, clients would repeat the unwrap, and show only that its token is invalid.
+            Error::Standby | Error::Conflict | Error::Sealed | Error::Unavailable(_) | Error::TooMany { .. } => {
+                Error::invalid(format!("the request has not run: {error}; {SPENT}"))
+            }
+            error => error,
+        })
+    })
+}
+
+/// What has started a request.
+enum Origin {
+    Client,
+    Init(Box<RequestName>),
+    Approval(Arc<ApprovedRequest>),
 }
 
 /// Runs a request and reports the time of its parts. An error gets the headers of the rate limits.
-async fn run_and_measure(
-    core: &Core,
-    request: &Request,
-    init_name: Option<Box<RequestName>>,
-    accepts_data_text: bool,
-) -> Result<Response> {
+async fn run_and_measure(core: &Core, request: &Request, origin: Origin, accepts_data_text: bool) -> Result<Response> {
     let began = core.runtime.clock.boot();
     let times = RequestTimes::begin(began);
-    let mut state = RequestState { times, init_name, accepts_data_text, ..RequestState::default() };
+    let mut state = RequestState { times, accepts_data_text, ..RequestState::default() };
+    match origin {
+        Origin::Client => {}
+        Origin::Init(name) => state.init_name = Some(name),
+        Origin::Approval(approved) => state.approved = Some(approved),
+    }
     let in_root = match namespace::is_for_root(core, request) {
         true => run_in_namespace(core, request, began, &mut state).await,
         false => None,
@@ -109,6 +135,12 @@ async fn run_and_measure(
         Some(outcome) => outcome,
         None => box_in_place(|| resolve_and_run(core, request, began, &mut state)).await,
     };
+    if let Some(approved) = state.unwrapped.take().filter(|_| outcome.is_ok()) {
+        // The unwrap gives up its place among the requests of its tenant.
+        (state.tenant_share, state.record_memory) = (None, None);
+        drop(outcome);
+        return run_approved(core, approved.into()).await;
+    }
     match outcome {
         // These errors get no headers here. The caller of this function handles the first two: it forwards or retries
         // the request. The last one has its own headers.

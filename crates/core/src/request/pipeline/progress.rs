@@ -1,11 +1,13 @@
 //! The state that a request keeps from one attempt to the next.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::Core;
+use crate::request::approvals::ApprovedRequest;
 use crate::request::audit::AuditReceipt;
 use crate::request::authorize::RouteMatch;
 use crate::request::pipeline::target::Target;
@@ -50,6 +52,8 @@ pub(super) struct RequestState {
     pub(super) init_name: Option<Box<RequestName>>,
     /// Whether the answer may have its data as JSON text.
     pub(super) accepts_data_text: bool,
+    /// Set if an unwrap has started this request.
+    pub(super) approved: Option<Arc<ApprovedRequest>>,
 
     // Steps that happen only once, even if the request runs again after a conflict.
     /// Whether the rate limits have counted the request.
@@ -82,6 +86,8 @@ pub(super) struct RequestState {
     pub(super) on_standby: bool,
     /// Whether the resolution of the namespace was outdated, so that the request must start again.
     pub(super) is_misrouted: bool,
+    /// The approved request whose wrapping token this one has spent.
+    pub(super) unwrapped: Option<Box<ApprovedRequest>>,
 }
 
 impl RequestState {

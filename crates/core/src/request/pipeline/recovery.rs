@@ -157,7 +157,8 @@ impl Dispatch<'_> {
                 let mut old = old.in_namespace(owner);
                 return mounts::recover_mount(core, txn, name, &mut old, inner, id, force).await;
             }
-            policies::recover_policy(core, unsealed, txn, name, &mut old, source).await?;
+            policies::recover_policy(core, unsealed, txn, (name, &authorized.caller()?.entry), &mut old, source)
+                .await?;
         }
         Ok(changed_response(!txn.is_read_only() && !is_skipped, exists && !txn.is_read_only()))
     }

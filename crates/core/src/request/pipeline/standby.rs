@@ -109,7 +109,7 @@ pub(super) fn keep_if_final(attempt: &Attempt<'_>, done: Result<AttemptResult>) 
 pub(super) fn check_may_serve(core: &Core, access: &Access) -> Result<()> {
     let is_ours = access.authorized.as_ref().is_ok_and(|authorized| {
         let takes_use = authorized.caller.as_ref().is_some_and(|caller| caller.entry.num_uses > 0);
-        !takes_use && authorized.operation != Operation::Create
+        !takes_use && authorized.operation != Operation::Create && authorized.approval.is_none()
     });
     // With a clock that is behind, this node would accept expired tokens.
     if is_ours && !core.access.time.is_behind_leader() { Ok(()) } else { Err(Error::Standby) }

@@ -238,7 +238,7 @@ fn normalize(name: &str, value: &Value) -> Value {
 }
 
 /// Returns the rules of the policy `default`, which each product words differently. Two of their rules say nothing:
-/// Holdfast has no control groups, and `sys/renew` is an older name of `sys/leases/renew`.
+/// `sys/control-group/request` needs no rule here, and `sys/renew` is an older name of `sys/leases/renew`.
 fn default_policy_rules(text: &str) -> Option<Value> {
     let says_nothing = |rule: &PathRule| {
         matches!(rule.path.as_str(), "sys/control-group/request" | "sys/renew")

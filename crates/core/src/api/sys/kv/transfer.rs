@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::{KvPath, TreeWalk, page_limit};
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
+use crate::request::uses::ObjectId;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::policy::Acl;
 use holdfast_backend::policy::path::MAX_PATH_BYTES;
@@ -176,7 +177,6 @@ impl Options<'_> {
         transfer.check_destination(&mut destination.view(txn), secret).await
     }
 
-    #[allow(unused_variables, reason = "only the planted bug needs `core`")]
     async fn write(
         &self,
         core: &Core,
@@ -187,6 +187,9 @@ impl Options<'_> {
     ) -> Result<()> {
         let transfer = self.transfer(source, destination);
         transfer.write_destination(&mut destination.view(context.txn), secret);
+        for secret in [source, destination] {
+            core.access.uses.note(ObjectId::in_mount(&secret.mount.uuid, &secret.name));
+        }
         plant!("move-in-two-commits", {
             core.state
                 .commit(std::mem::replace(context.txn, core.state.begin_in(context.unsealed, context.namespace())))

@@ -35,11 +35,11 @@ struct AskedToken {
 
 pub(super) async fn explain(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let EndpointContext { request, authorized, now, .. } = *context;
-    let mut viewer = Viewer::new(core, context);
+    let mut viewer = Viewer::new(core, context)?;
     let word = request.text("operation")?.filter(|word| !word.is_empty()).unwrap_or_else(|| "read".to_string());
     let asked = if word == WRITE { UPDATE } else { Action::parse("operation", &word)? };
     let path = requested_path(request, asked.operation)?;
-    let (mut inner, prefix) = viewer.follow(authorized.caller()?, &path).await?;
+    let (mut inner, prefix) = viewer.follow(&path).await?;
     let target = inner.target_behind(&prefix, &path).await?;
     let (data, wrap_ttl) = (request.map("parameters")?.unwrap_or_default(), request.duration("wrap_ttl")?);
     let explained = Request { data, wrap_ttl, ..Request::internal(&target.path) };
@@ -228,9 +228,9 @@ async fn find_object(
 
 fn rule_to_json(rule: &SourceRule, token: &AskedToken) -> Value {
     json!({
-        "policy": rule.policy.name,
+        "policy": rule.policy_name(),
         "path": rule.rule().path,
         "capabilities": rule.rule().capabilities.names(),
-        "sources": token.subject.sources(&rule.policy.name, &token.source),
+        "sources": token.subject.part(&rule.prefix).sources(&rule.policy.name, &token.source),
     })
 }

@@ -14,7 +14,7 @@ use holdfast_backend::policy::name;
 use holdfast_backend::token::Role;
 use holdfast_backend::token::grant::{PolicyRequest, grant_policies};
 use holdfast_base::records::schema;
-use holdfast_node::identity::store;
+use holdfast_node::identity::{Entity, store};
 use holdfast_node::mounts::table::{Mount, MountClass};
 use holdfast_node::mounts::view::MountView;
 use holdfast_node::state::policies;
@@ -153,25 +153,56 @@ impl Collection {
                 ("role", path, token_role_subjects(viewer, &role).await?)
             }
             Source::Login { mount, row, .. } => {
-                let request = Request { operation: Operation::Read, ..Request::internal(&path) };
-                let Some(role) = call_backend(viewer, mount, row, &request).await? else { return Ok(Lookup::Absent) };
-                let mut names = match policy_fields(row).find_map(|field| role.get(field)) {
-                    Some(Value::String(text)) => text.split(',').map(|policy| policy.trim().to_string()).collect(),
-                    list => texts(list),
-                };
-                if role.get("token_no_default_policy") == Some(&Value::Bool(false)) {
-                    names.push(name::DEFAULT.to_string());
-                }
-                let mut names = name::normalize_list(names);
-                // A login that would get `root` fails.
-                if names.iter().any(|policy| policy == name::ROOT) {
-                    names.clear();
-                }
+                let Some(names) = login_policies(viewer, mount, row, &path).await? else { return Ok(Lookup::Absent) };
                 ("role", path, vec![viewer.token_subject(names, "").await?])
             }
         };
         Ok(Lookup::Found(Holder { kind, name, subjects }))
     }
+}
+
+/// Returns the policies that a login by the role at `path` gets; `None` if there is no such role.
+async fn login_policies(
+    viewer: &mut Viewer<'_>,
+    mount: &Mount,
+    row: &'static Endpoint,
+    path: &str,
+) -> Result<Option<Vec<String>>> {
+    let request = Request { operation: Operation::Read, ..Request::internal(path) };
+    let Some(role) = call_backend(viewer, mount, row, &request).await? else { return Ok(None) };
+    let mut names = match policy_fields(row).find_map(|field| role.get(field)) {
+        Some(Value::String(text)) => text.split(',').map(|policy| policy.trim().to_string()).collect(),
+        list => texts(list),
+    };
+    if role.get("token_no_default_policy") == Some(&Value::Bool(false)) {
+        names.push(name::DEFAULT.to_string());
+    }
+    let mut names = name::normalize_list(names);
+    // A login that would get `root` fails.
+    if names.iter().any(|policy| policy == name::ROOT) {
+        names.clear();
+    }
+    Ok(Some(names))
+}
+
+/// Returns the policies of the users and roles that the entity's aliases name, and whether the caller may read all of these.
+pub async fn policies_of_logins(viewer: &mut Viewer<'_>, entity: &Entity) -> Result<(Vec<String>, bool)> {
+    let (mut names, mut is_complete) = (Vec::new(), true);
+    for Collection { prefix, source } in collections(viewer).await? {
+        let Source::Login { mount, row, list } = source else { continue };
+        let Some(alias) = entity.alias_at(&mount.accessor) else { continue };
+        let of_role = ["role", "role_name", "cert_name"].into_iter().filter_map(|key| alias.metadata.get(key));
+        let keys = Vec::from_iter(of_role.chain([&alias.name]).map(String::as_str));
+        for path in if list.is_some() { keys } else { vec![""] }.into_iter().map(|key| format!("{prefix}{key}")) {
+            // An alias may have a name that no path can have.
+            match login_policies(viewer, &mount, row, &path).await {
+                Ok(None) | Err(Error::Invalid(_)) => {}
+                found if viewer.may(Operation::Read, &path).await? => names.extend(found?.unwrap_or_default()),
+                _ => is_complete = false,
+            }
+        }
+    }
+    Ok((names, is_complete))
 }
 
 /// Returns the fields with policies that a read of the row returns: the usual ones, then those that take names of policies.

@@ -3,10 +3,16 @@
 //! An answer is computed only from the policies, tokens, entities, groups and roles that its caller may read.
 //! `viewer.rs` loads these records and leaves out all others, so no field of an answer can depend on them.
 
+mod access;
 mod explain;
 mod holders;
 mod viewer;
 mod who;
+
+pub use access::{Access, Inquiry};
+pub use holders::policies_of_logins;
+pub use viewer::{Subject, Viewer};
+pub use who::{Grantee, GranteePage, PAGE_OBJECTS, find_grantees};
 
 use crate::api::endpoint::{Endpoint, serve, update};
 use crate::api::path_target::PathTarget;
@@ -62,9 +68,12 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         path: "policies/who",
-        about: "The policies, roles, groups and entities that may use a path.",
+        about: "The policies, roles, groups and entities that may use a path, also those of the namespaces above.",
         fields: &[
-            PATH,
+            Field {
+                about: "The path, without /v1/. A `*` at its end stands for all paths that begin like it.",
+                ..PATH
+            },
             Field::new(
                 "operations",
                 FieldKind::List,

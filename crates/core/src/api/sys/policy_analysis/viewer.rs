@@ -11,24 +11,31 @@ use crate::api::endpoint::EndpointContext;
 use crate::api::marks::is_in_scope;
 use crate::api::path_target::PathTarget;
 use crate::api::sys::RowScope;
-use crate::request::authorize::Caller;
+use crate::api::visibility::NameFilter;
+use crate::request::authorize::{AuthorizedRequest, Caller};
 use crate::request::policies::PolicyBudget;
 use holdfast_backend::logical::{Error, Operation, Result};
 use holdfast_backend::policy::name::{normalize, normalize_list};
 use holdfast_backend::policy::path::lowercase_policy_name;
 use holdfast_backend::policy::rule_set::RuleSet;
-use holdfast_backend::policy::{Acl, AclRequest, Policy};
+use holdfast_backend::policy::{Acl, AclRequest, Policy, PolicyLayer};
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
+use holdfast_node::identity::pending_members::with_present_groups;
 use holdfast_node::identity::resolve::Identity;
 use holdfast_node::identity::{Entity, Group, template};
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::UnsealedKeys;
+use holdfast_node::state::views::VersionedRecord;
 use holdfast_raft::barrier::BarrierTxn;
 
 /// The caller's view of the state.
-pub(super) struct Viewer<'a> {
+pub struct Viewer<'a> {
     pub core: &'a Core,
     pub unsealed: &'a UnsealedKeys,
+    pub caller: &'a Caller,
+    authorized: &'a AuthorizedRequest,
+    namespace: Namespace,
     /// Never committed: a write to one of many examined records must not make the request run again.
     pub txn: BarrierTxn,
     /// Number of checks, records and rules so far.
@@ -39,11 +46,13 @@ pub(super) struct Viewer<'a> {
     wrap_ttl: Option<Duration>,
     /// Whether the caller may read a path.
     readable: BTreeMap<String, bool>,
+    /// The views of the namespaces on the way down to the path in question.
+    lower: BTreeMap<NamespaceId, Viewer<'a>>,
 }
 
 /// The visible policies of a token, a role, a group or an entity.
 #[derive(Default)]
-pub(super) struct Subject {
+pub struct Subject {
     pub policies: Vec<Arc<Policy>>,
     /// Whether the caller may not read a policy, the entity or a group.
     pub has_hidden_parts: bool,
@@ -54,38 +63,110 @@ pub(super) struct Subject {
     direct: Vec<String>,
     /// Each group, with the position of the group through which the subject belongs to it.
     groups: Vec<(Arc<Group>, Option<usize>)>,
+    /// The groups and policies in the namespaces below, each with the path to there.
+    lower: Vec<(String, Subject)>,
 }
 
 impl<'a> Viewer<'a> {
-    pub fn new(core: &'a Core, context: &EndpointContext<'a>) -> Viewer<'a> {
+    pub fn new(core: &'a Core, context: &EndpointContext<'a>) -> Result<Viewer<'a>> {
         let EndpointContext { unsealed, authorized, request, .. } = *context;
-        let (txn, wrap_ttl) = (core.state.begin_in(unsealed, context.namespace()), request.wrap_ttl);
-        let (acl, path_namespace) = (Arc::clone(&authorized.acl), authorized.namespace.clone());
-        Viewer { core, unsealed, txn, work: 0, acl, path_namespace, wrap_ttl, readable: BTreeMap::new() }
+        Ok(Viewer {
+            core,
+            unsealed,
+            caller: authorized.caller()?,
+            authorized,
+            namespace: authorized.namespace.clone(),
+            txn: core.state.begin_in(unsealed, context.namespace()),
+            work: 0,
+            acl: Arc::clone(&authorized.acl),
+            path_namespace: authorized.namespace.clone(),
+            wrap_ttl: request.wrap_ttl,
+            readable: BTreeMap::new(),
+            lower: BTreeMap::new(),
+        })
+    }
+
+    pub fn namespace(&self) -> Namespace {
+        self.namespace.clone()
+    }
+
+    /// Returns the caller's view of another namespace, for questions about paths there.
+    pub async fn at(&self, namespace: Namespace) -> Result<Viewer<'a>> {
+        let Viewer { core, unsealed, caller, authorized, wrap_ttl, .. } = *self;
+        let acl = match namespace.id() == authorized.namespace.id() {
+            true => Arc::clone(&authorized.acl),
+            false => {
+                core.access
+                    .acl_in(unsealed, caller.namespace(), &namespace, &caller.policies(), &caller.identity)
+                    .await?
+            }
+        };
+        let (txn, path_namespace) = (core.state.begin_in(unsealed, namespace.id()), namespace.clone());
+        let (readable, lower) = Default::default();
+        Ok(Viewer {
+            core,
+            unsealed,
+            caller,
+            authorized,
+            namespace,
+            txn,
+            work: 0,
+            acl,
+            path_namespace,
+            wrap_ttl,
+            readable,
+            lower,
+        })
+    }
+
+    /// Returns the view of this namespace or of an ancestor, for questions about paths here.
+    pub async fn above(&self, id: NamespaceId) -> Result<Viewer<'a>> {
+        let namespace = self.core.mounts.namespaces.require(self.unsealed, id).await?;
+        Ok(Viewer { path_namespace: self.namespace(), ..self.at(namespace).await? })
     }
 
     /// Follows the names of namespaces with which the path in question begins. Returns the caller's view of the last one,
     /// and that beginning of the path.
-    pub async fn follow(&mut self, caller: &Caller, path: &str) -> Result<(Viewer<'a>, String)> {
-        let (core, unsealed, wrap_ttl) = (self.core, self.unsealed, self.wrap_ttl);
-        let (path_namespace, rest) = core.mounts.split_path(unsealed, self.path_namespace.clone(), path).await?;
+    pub(super) async fn follow(&mut self, path: &str) -> Result<(Viewer<'a>, String)> {
+        let (path_namespace, rest) = self.core.mounts.split_path(self.unsealed, self.namespace(), path).await?;
         path_namespace.require_unlocked()?;
         self.path_namespace.clone_from(&path_namespace);
-        let acl = core
-            .access
-            .acl_in(unsealed, caller.namespace(), &path_namespace, &caller.policies(), &caller.identity)
-            .await?;
-        let txn = core.state.begin_in(unsealed, path_namespace.id());
-        let inner = Viewer { core, unsealed, txn, work: 0, acl, path_namespace, wrap_ttl, readable: BTreeMap::new() };
-        Ok((inner, path[..path.len() - rest.len()].to_string()))
+        Ok((self.at(path_namespace).await?, path[..path.len() - rest.len()].to_string()))
+    }
+
+    /// Returns those of these sorted names below a KV folder that the caller could find by lists.
+    pub async fn visible_names(&self, folder: &str, names: Vec<String>) -> Result<Vec<String>> {
+        let here =
+            AuthorizedRequest { namespace: self.namespace(), acl: Arc::clone(&self.acl), ..self.authorized.clone() };
+        let (mut visible, mut filter) = (Vec::new(), None::<(usize, NameFilter, String)>);
+        for name in names {
+            // A caller who may not list a folder may still list one below it.
+            let starts = [0].into_iter().chain(name.match_indices('/').map(|(at, _)| at + 1));
+            for start in starts.take(FOLDERS_TRIED) {
+                if !filter.as_ref().is_some_and(|(known, _, path)| *known == start && name.starts_with(path)) {
+                    let Ok(new) = NameFilter::for_tree(&here, &format!("{folder}{}", &name[..start]), self.wrap_ttl)
+                    else {
+                        continue;
+                    };
+                    filter = Some((start, new, name[..start].to_string()));
+                }
+                if let Some((_, filter, _)) = &mut filter
+                    && filter.is_visible(self.core, self.unsealed, &name[start..]).await?
+                {
+                    visible.push(name);
+                }
+                break;
+            }
+        }
+        Ok(visible)
     }
 
     /// Returns the target of the path in question, in the view and with the prefix from [`Viewer::follow`].
-    pub async fn target_behind(&mut self, prefix: &str, path: &str) -> Result<PathTarget> {
+    pub(super) async fn target_behind(&mut self, prefix: &str, path: &str) -> Result<PathTarget> {
         self.target(&lowercase_policy_name(path.strip_prefix(prefix).unwrap_or(path))).await
     }
 
-    pub async fn target(&mut self, path: &str) -> Result<PathTarget> {
+    pub(super) async fn target(&mut self, path: &str) -> Result<PathTarget> {
         PathTarget::find(self.core, self.unsealed, &mut self.txn, path).await
     }
 
@@ -129,13 +210,13 @@ impl<'a> Viewer<'a> {
     }
 
     /// Returns whether the caller can learn from the API which mount serves the path, if any.
-    pub async fn may_see_mount(&mut self, target: &PathTarget) -> Result<bool> {
+    pub(super) async fn may_see_mount(&mut self, target: &PathTarget) -> Result<bool> {
         let is_used = target.routed.as_ref().is_some_and(|routed| self.acl.allows_any_below(&routed.mount.path));
         Ok(is_used || self.may_read("sys/mounts".to_string()).await?)
     }
 
     /// Returns a warning if no endpoint has the path. Policies may allow such a path, but a request would fail.
-    pub async fn path_warning(&mut self, target: &PathTarget) -> Result<Option<String>> {
+    pub(super) async fn path_warning(&mut self, target: &PathTarget) -> Result<Option<String>> {
         let scope =
             target.path.strip_prefix("sys/").and_then(|rest| self.core.rows.find_system(rest)).map(RowScope::of);
         if scope.is_some_and(|scope| {
@@ -170,7 +251,10 @@ impl<'a> Viewer<'a> {
         let direct = vec![id.to_string()];
         let mut subject = Subject::default();
         match holdfast_node::identity::resolve::groups_with_ancestors(&mut self.txn, direct.clone()).await {
-            Ok(all) => self.add_groups(&mut subject, &direct, all.into_iter().map(Arc::new).collect()).await?,
+            Ok(all) => {
+                self.add_groups(&mut subject, &direct, all.into_iter().map(Arc::new).collect()).await?;
+                self.add_lower_parts(&mut subject).await?;
+            }
             // The members are in too many groups.
             Err(Error::Forbidden(_)) => subject.is_refused = true,
             Err(error) => return Err(error),
@@ -179,7 +263,7 @@ impl<'a> Viewer<'a> {
     }
 
     /// Returns the subject of a caller from above: its groups in this namespace. Its other policies are hidden.
-    pub async fn subject_from_above(&mut self, caller: &Caller) -> Result<Subject> {
+    pub(super) async fn subject_from_above(&mut self, caller: &Caller) -> Result<Subject> {
         let groups: Vec<Arc<Group>> =
             caller.groups_in(self.txn.namespace()).iter().map(|group| Arc::clone(&group.record)).collect();
         let ids: Vec<String> = groups.iter().map(|group| group.id.clone()).collect();
@@ -188,18 +272,62 @@ impl<'a> Viewer<'a> {
         self.load_policies(subject).await
     }
 
-    /// Returns whether groups below this namespace take part in the decision about the path in question.
-    async fn has_lower_policies(&mut self, identity: &Identity) -> Result<bool> {
-        let (entities, home) = (&self.core.access.entities, self.txn.namespace());
-        let loaded =
-            entities.load_lower_groups(self.unsealed, &mut self.txn, home, &self.path_namespace, identity).await;
-        let levels = match loaded {
-            // The entity is in too many groups.
-            Err(Error::Forbidden(_)) => return Ok(true),
-            loaded => loaded?,
+    /// Returns the subject of a token with these policies and this readable entity, as if that were not disabled.
+    pub async fn subject_if_enabled(&mut self, entity: &Entity, policies: Vec<String>) -> Result<Subject> {
+        let groups = self.core.access.entities.groups_in_txn(&mut self.txn, entity).await?;
+        let direct = with_present_groups(&mut self.txn, entity).await?.groups_at(self.core.access.time.for_access());
+        let mut subject = Subject { direct: policies, entity: Some(Arc::new(entity.clone())), ..Subject::default() };
+        self.add_groups(&mut subject, &direct, groups.into_iter().map(Arc::new).collect()).await?;
+        self.add_lower_parts(&mut subject).await?;
+        self.load_policies(subject).await
+    }
+
+    /// Adds the groups that the subject's visible parts have on the way down to the path in question, up to the first
+    /// namespace in which one of them is hidden.
+    async fn add_lower_parts(&mut self, subject: &mut Subject) -> Result<()> {
+        if self.namespace.id() == self.path_namespace.id() {
+            return Ok(());
+        }
+        let identity = Identity {
+            policies: Vec::new(),
+            entity: Some(VersionedRecord { revision: 0, record: subject.entity.clone().unwrap_or_default() }),
+            groups: subject
+                .groups
+                .iter()
+                .map(|(group, _)| VersionedRecord { revision: 0, record: Arc::clone(group) })
+                .collect(),
         };
-        self.work += levels.iter().map(|level| level.groups.len()).sum::<usize>();
-        Ok(levels.iter().any(|level| !level.policies.is_empty()))
+        let (entities, home) = (&self.core.access.entities, self.txn.namespace());
+        let levels =
+            match entities.load_lower_groups(self.unsealed, &mut self.txn, home, &self.path_namespace, &identity).await
+            {
+                // The members are in too many groups.
+                Err(Error::Forbidden(_)) => {
+                    subject.has_hidden_parts = true;
+                    return Ok(());
+                }
+                loaded => loaded?,
+            };
+        for level in levels {
+            let mut viewer = match self.lower.remove(&level.namespace) {
+                Some(viewer) => viewer,
+                None => self.at(self.core.mounts.namespaces.require(self.unsealed, level.namespace).await?).await?,
+            };
+            let groups = Vec::from_iter(level.groups.into_iter().map(|group| group.record));
+            let (ids, mut part) = (Vec::from_iter(groups.iter().map(|group| group.id.clone())), Subject::default());
+            viewer.add_groups(&mut part, &ids, groups).await?;
+            let has_hidden_groups = part.has_hidden_parts;
+            let part = viewer.load_policies(part).await?;
+            self.work += std::mem::take(&mut viewer.work);
+            self.lower.insert(level.namespace, viewer);
+            subject.has_hidden_parts |= part.has_hidden_parts;
+            if has_hidden_groups {
+                break;
+            }
+            subject.is_refused |= part.is_refused;
+            subject.lower.push((level.path[self.namespace.path().len()..].to_string(), part));
+        }
+        Ok(())
     }
 
     async fn add_entity(&mut self, subject: &mut Subject, id: &str) -> Result<()> {
@@ -208,9 +336,6 @@ impl<'a> Viewer<'a> {
             Err(Error::Forbidden(_)) => None,
             loaded => loaded?,
         };
-        if let Some(identity) = &identity {
-            subject.has_hidden_parts |= self.has_lower_policies(identity).await?;
-        }
         let Some((entity, groups)) = identity.and_then(|identity| Some((identity.entity?.record, identity.groups)))
         else {
             subject.is_refused = self.may_read(format!("identity/entity/id/{id}")).await?;
@@ -221,9 +346,10 @@ impl<'a> Viewer<'a> {
             subject.has_hidden_parts = true;
             return Ok(());
         }
-        self.add_groups(subject, &entity.groups, groups.into_iter().map(|group| group.record).collect()).await?;
+        let direct = entity.groups_at(self.core.access.time.for_access());
+        self.add_groups(subject, &direct, groups.into_iter().map(|group| group.record).collect()).await?;
         subject.entity = Some(entity);
-        Ok(())
+        Box::pin(self.add_lower_parts(subject)).await
     }
 
     /// Adds the groups that are reached from `direct` through readable groups, each by its shortest way.
@@ -273,10 +399,21 @@ impl Subject {
     }
 
     pub fn rules(&self, now: UnixTime) -> RuleSet {
-        let value = |name: &str| {
-            template::resolve_placeholder(name, self.entity.as_ref()?, self.groups.iter().map(|(group, _)| &**group))
+        // As in `Identity::template_value_below`.
+        let value = |layer: usize, name: &str| {
+            let lower = layer.checked_sub(1).and_then(|level| self.lower.get(level)).map(|(_, part)| &part.groups);
+            let own = self.groups.iter().filter(|_| lower.is_none() || name.starts_with("identity.groups.ids."));
+            let groups = lower.into_iter().flatten().chain(own).map(|(group, _)| &**group);
+            template::resolve_placeholder(name, self.entity.as_ref()?, groups)
         };
-        RuleSet::new(&self.policies, now, &value)
+        let lower = self.lower.iter().map(|(prefix, part)| PolicyLayer { prefix, policies: &part.policies });
+        let layers = Vec::from_iter([PolicyLayer { prefix: "", policies: &self.policies }].into_iter().chain(lower));
+        RuleSet::from_layers(&layers, now, &value)
+    }
+
+    /// Returns the part of the subject in the namespace to which `prefix` leads.
+    pub(super) fn part(&self, prefix: &str) -> &Subject {
+        self.lower.iter().find(|(own, _)| own == prefix).map_or(self, |(_, part)| part)
     }
 
     /// Returns how the subject got a policy. `direct` describes the source that is neither the entity nor a group.
@@ -297,3 +434,6 @@ impl Subject {
 
 /// Maximum number of sources that an answer names for one policy.
 const SOURCES_MAX: usize = 10;
+
+/// Number of folders on the way to a name among which the first one is searched that the caller may list.
+const FOLDERS_TRIED: usize = 8;
