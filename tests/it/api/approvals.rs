@@ -90,8 +90,8 @@ async fn a_request_runs_once_and_only_after_its_approvals() {
         team.act(1, "authorize", &asked).await.expect("an approval");
         assert!(team.unwrap(&asked).await.unwrap_err().to_string().contains("needs further authorization"));
         assert!(team.send(0, "sys/wrapping/rewrap", json!({ "token": asked.token })).await.is_err());
-        let record = format!("{namespace}cubbyhole/request");
-        assert!(matches!(team.node.call(Read, &record, &asked.token, json!({})).await, Err(Error::Denied(_))));
+        let (record, other) = (format!("{namespace}cubbyhole/request"), team.ask().await);
+        assert!(matches!(team.node.call(Read, &record, &other.token, json!({})).await, Err(Error::Denied(_))));
         assert_eq!(team.version().await, 1);
 
         team.act(2, "authorize", &asked).await.expect("an approval");
