@@ -19,7 +19,7 @@ GRAVITIES = {
 INTRODUCTION = """# Known faults
 <!-- index: known issues, known bugs, open defects, errata, workarounds -->
 
-This page lists faults that remain in this version. Its source is `docs/security/known-faults.toml`.
+This page lists the faults that remain in this version, by feature. Its source is `docs/security/known-faults.toml`.
 A gravity rates the harm of a fault, not its likelihood. The gravities are model-labelled. Most workarounds have no test."""
 
 
@@ -66,10 +66,7 @@ def page(path: Path) -> str:
     groups = {gravity: [fault for fault in faults if fault["gravity"] == gravity] for gravity in GRAVITIES}
     rows = [[gravity, GRAVITIES[gravity], str(len(group))] for gravity, group in groups.items()]
     blocks = [INTRODUCTION, table(["gravity", "meaning", "faults"], rows)]
-    for gravity, group in groups.items():
-        if group:
-            blocks.append(f"## {gravity.capitalize()} faults")
-        for fault in group:
-            blocks.append(f"### {literal(fault['feature'])}")
-            blocks.append("\n".join(f"- **{key.capitalize()}:** {literal(fault[key])}" for key in KEYS[1:] if key in fault))
+    for fault in sorted(faults, key=lambda fault: fault["feature"].casefold()):
+        blocks.append(f"## {literal(fault['feature'])}")
+        blocks.append("\n".join(f"- **{key.capitalize()}:** {literal(fault[key])}" for key in KEYS[1:] if key in fault))
     return "\n\n".join(blocks) + "\n"

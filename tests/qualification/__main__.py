@@ -16,7 +16,7 @@ import results
 from parts import MINUTES_MAX, PARTS, Part
 from results import Result
 
-RESULTS, PAGE = Path("ci/qualification.json"), Path("docs/qualification.md")
+RESULTS, PAGE, OUTPUT = Path("ci/qualification.json"), Path("docs/qualification.md"), Path("dist/qualification.txt")
 SERVER_SOURCES = ["Cargo.toml", "Cargo.lock", "build.rs", ".cargo", "src", "crates", "console"]
 
 
@@ -82,6 +82,8 @@ def complete_part(part: Part) -> bool:
         known = results.read(RESULTS) | {part.name: result}
         results.write(RESULTS, known)
         PAGE.write_text(page.render(known), encoding="utf-8")
+        if OUTPUT.parent.is_dir():
+            OUTPUT.write_text(page.render_output(known), encoding="utf-8")
         if not result.has_passed or results.is_complete(part, result):
             return result.has_passed
 

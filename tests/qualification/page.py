@@ -1,4 +1,4 @@
-"""The page of a qualification."""
+"""The page of a qualification, and the output of its parts."""
 
 import textwrap
 
@@ -9,7 +9,8 @@ HEAD = """# Qualification
 <!-- index: release gate, test evidence -->
 
 [`ci/qualify`](operations/releases.md#qualify-a-release) writes this page. *Sources* is a hash of the files from which the server is built.
-The manual lists the [differences from Vault](compatibility.md) and the [known faults](security/known-faults.toml)."""
+The output of each part is in the release's file `qualification.txt`. The manual lists the [differences from Vault](compatibility.md) and
+the [known faults](security/known-faults.toml)."""
 
 
 def verdict(results: dict[str, Result]) -> str:
@@ -44,8 +45,9 @@ def group_exceptions(lines: list[str]) -> list[str]:
 def render(results: dict[str, Result]) -> str:
     rows = ["| part | subject | result | commit | sources | minutes |", "|---|---|---|---|---|---|"]
     blocks = [HEAD, verdict(results), "\n".join(rows + [format_row(part, results.get(part.name)) for part in PARTS])]
-    for part in PARTS:
-        if part.name in results and results[part.name].lines:
-            lines = [line.replace("```", "'''") for line in group_exceptions(results[part.name].lines)]
-            blocks += [f"## Output of `{part.name}`", "\n".join(["```text", *lines, "```"])]
     return "\n\n".join(blocks) + "\n"
+
+
+def render_output(results: dict[str, Result]) -> str:
+    names = [part.name for part in PARTS if part.name in results]
+    return "\n".join("\n".join([f"# {name}", *group_exceptions(results[name].lines), ""]) for name in names)

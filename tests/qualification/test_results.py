@@ -34,3 +34,4 @@ class ResultTest(unittest.TestCase):
     def test_the_page_shows_the_stored_results(self) -> None:
         stored = results.read(ROOT / "ci/qualification.json")
         self.assertEqual((ROOT / "docs/qualification.md").read_text(encoding="utf-8"), page.render(stored))
+        self.assertIn(f"# soak\n{stored['soak'].lines[0]}\n", page.render_output(stored))

@@ -144,7 +144,8 @@ async fn nobody_is_missing_and_nobody_is_extra() {
             let covers = |row: &Grant, grant: &Grant| row.0 == grant.0 && row.2 == grant.2 && matches(&row.1, &grant.1);
             let missing = real.iter().find(|grant| !reported.iter().any(|row| covers(row, grant)));
             // A rule for `+/kv/` also matches paths that this test does not try.
-            let is_tried = |path: &str| ["kv/", "team/kv/"].iter().any(|it| path.starts_with(it)) && !path.starts_with("kv/kv/");
+            let is_tried =
+                |path: &str| ["kv/", "team/kv/"].iter().any(|it| path.starts_with(it)) && !path.starts_with("kv/kv/");
             let mut rows = reported.iter().filter(|row| is_tried(&row.1));
             let extra = rows.find(|row| !real.iter().any(|grant| covers(row, grant)));
             assert_eq!((missing, extra), (None, None), "seed {seed}, {asked}: {reported:#?}");

@@ -156,7 +156,10 @@ async fn whole_answer(outcome: Result<Response, Error>) -> String {
 async fn stored_records(server: &Server) -> Records {
     let records = server.node.raft().state().scan(&[schema::SEALED_FROM], &[0xff; 8], usize::MAX).await;
     let records = records.expect("the state").into_iter().map(|(key, stored)| (key.to_vec(), stored.value.to_vec()));
-    records.filter(|(key, _)| !schema::is_site_local(key) && key[0] != Kind::Pending as u8).collect()
+    let uses = schema::key(Kind::Setting, schema::LAST_USES.as_bytes());
+    records
+        .filter(|(key, _)| !schema::is_site_local(key) && key[0] != Kind::Pending as u8 && !key.starts_with(&uses))
+        .collect()
 }
 
 /// Describes the older records that have changed, and the new ones that lie in an older namespace.
