@@ -141,7 +141,8 @@ await runCases({
     await menu(page, "Policies");
     await follow(page, "default");
     await text(page, "permission to change this policy");
-    await offers(page, ["Copy"]);
+    await page.getByRole("button", { name: "Version 1" }).waitFor();
+    await offers(page, ["Copy", "Version 1"]);
     await check(page, "reader-policy");
   },
 

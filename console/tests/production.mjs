@@ -71,7 +71,7 @@ await runCases({
     await follow(page, "default");
 
     await click(page, "Sign out");
-    await page.getByRole("form", { name: "Sign in" }).getByRole("combobox").selectOption("ldap");
+    await field(page, "Directory (LDAP)").check();
     await submit(page, "Sign in", { Username: "bob", Password: "sesame" });
     await text(page, "ldap-bob");
     const { tokens } = (await api("GET", "auth/token/list?login=auth/ldap", undefined, root)).data;

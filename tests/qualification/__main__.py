@@ -16,7 +16,7 @@ import results
 from parts import MINUTES_MAX, PARTS, Part
 from results import Result
 
-RESULTS, PAGE, OUTPUT = Path("ci/qualification.json"), Path("docs/qualification.md"), Path("dist/qualification.txt")
+RESULTS, PAGE, OUTPUT = Path("ci/qualification.json"), Path("docs/qualification.md"), Path("dist/qualification.log")
 SERVER_SOURCES = ["Cargo.toml", "Cargo.lock", "build.rs", ".cargo", "src", "crates", "console"]
 
 

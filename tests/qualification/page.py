@@ -9,7 +9,7 @@ HEAD = """# Qualification
 <!-- index: release gate, test evidence -->
 
 [`ci/qualify`](operations/releases.md#qualify-a-release) writes this page. *Sources* is a hash of the files from which the server is built.
-The output of each part is in the release's file `qualification.txt`. The manual lists the [differences from Vault](compatibility.md) and
+The output of each part is in the release's file `qualification.log`. The manual lists the [differences from Vault](compatibility.md) and
 the [known faults](security/known-faults.toml)."""
 
 

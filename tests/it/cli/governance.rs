@@ -93,7 +93,7 @@ fn access_for_an_hour_takes_three_commands() {
 
     let refused = ann.run("run -path=kv/prod/db -- /bin/true");
     assert!(refused.code != 0 && refused.stderr.contains("needs approval"), "{refused}");
-    assert_contains_all(ann.run("kv diff kv/prod/db kv/team/db").expect_failure(2), &["needs approval"]);
+    assert_contains_all(ann.run("kv diff kv/prod/db kv/prod/db").expect_failure(2), &["needs approval"]);
     assert!(!bob.run("approval list").expect_success().contains("ann"), "a step of a task asks for no approval");
     let field = ann.run("kv get -field=password kv/prod/db");
     assert_contains_all(field.expect_failure(2), &["wrapping_token", "needs approval"]);

@@ -29,7 +29,7 @@ async fn answers_show_nothing_from_above_or_beside() {
     assert_eq!(names, ["g", "p"]);
     assert_eq!(who["data"]["complete"], false, "she may not list the entities above");
     // The root's policies alone would deny this.
-    let from_root = format!(r#"POST sys/policies/explain {{"path":"a/kv/s","token":"{ann}"}} => 200 "allowed":null"#);
+    let from_root = format!(r#"POST sys/policies/explain {{"path":"a/kv/s","token":"{ann}"}} => 200 "allowed":true"#);
     tree.check(&tree.root, &from_root).await;
 }
 

@@ -66,7 +66,7 @@ async fn disable_mounts(core: &Core, unsealed: &UnsealedKeys, txn: &mut BarrierT
     Ok(!txn.is_read_only())
 }
 
-/// Deletes policies with their entries in the cluster's index of expirations.
+/// Deletes policies with their entries in the cluster's index of expirations, and then their history.
 async fn delete_policies(txn: &mut BarrierTxn, page: usize) -> Result<bool> {
     let (all, namespace) = ([Kind::Policy as u8], txn.namespace());
     for (key, stored) in txn.scan_untracked(&all, &schema::prefix_end(&all), page).await? {
@@ -75,6 +75,12 @@ async fn delete_policies(txn: &mut BarrierTxn, page: usize) -> Result<bool> {
             txn.delete(expiry_key_in(namespace, at, &policy.name));
         }
         txn.delete(key);
+    }
+    if txn.is_read_only() {
+        let history = schema::key(Kind::Setting, schema::POLICY_HISTORY.as_bytes());
+        for key in txn.scan_keys(&history, &schema::prefix_end(&history), page as u32).await? {
+            txn.delete(key);
+        }
     }
     Ok(!txn.is_read_only())
 }

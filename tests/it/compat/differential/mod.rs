@@ -39,7 +39,7 @@ macro_rules! areas {
     };
 }
 
-areas! { tokens roles policies wrapping mounts auth_mounts logins identity quotas sys init health_seal shares namespaces headers errors help }
+areas! { tokens roles policies approvals wrapping mounts auth_mounts logins identity quotas sys init health_seal shares namespaces headers errors help }
 
 #[test]
 fn backends() {
