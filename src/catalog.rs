@@ -7,9 +7,12 @@ use holdfast_backend::Backend;
 use holdfast_backend::catalog::{Catalog, CatalogRow, Origin};
 use holdfast_base::sync::Mutex;
 use holdfast_engines::aws::AwsEngine;
+use holdfast_engines::consul::Consul;
 #[cfg(not(madsim))]
 use holdfast_engines::database::Database;
+use holdfast_engines::kubernetes::KubernetesEngine;
 use holdfast_engines::ldap::LdapEngine;
+use holdfast_engines::nomad::Nomad;
 use holdfast_engines::pki::Pki;
 use holdfast_engines::rabbitmq::RabbitMq;
 use holdfast_engines::ssh::Ssh;
@@ -35,10 +38,13 @@ pub use holdfast_backend::catalog::is_versioned;
 pub static BUILT_IN: LazyLock<Catalog> = LazyLock::new(|| {
     let rows = [
         engine("aws", AwsEngine),
+        engine("consul", Consul).since(8),
         #[cfg(not(madsim))]
         engine("database", Database),
+        engine("kubernetes", KubernetesEngine).since(8),
         engine("kv", Kv1).with_version_2(Kv2),
         engine("ldap", LdapEngine),
+        engine("nomad", Nomad).since(8),
         engine("pki", Pki),
         engine("rabbitmq", RabbitMq),
         engine("ssh", Ssh),

@@ -8,7 +8,13 @@ use holdfast_reports::Reports;
 
 /// Returns the features for one node.
 pub fn all() -> Vec<Box<dyn Feature>> {
-    vec![Box::new(Backups::default()), Box::new(Events::default()), Box::new(Reports::default())]
+    vec![
+        Box::new(Backups::default()),
+        Box::new(Events::default()),
+        #[cfg(not(madsim))]
+        Box::new(holdfast_plugins::Plugins::default()),
+        Box::new(Reports::default()),
+    ]
 }
 
 /// Returns the rows that the server serves itself, for code that runs without a server.

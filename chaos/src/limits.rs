@@ -7,6 +7,9 @@ use holdfast_sim::scenario::{Action, Scenario, Step};
 /// Returns why a scenario cannot run on real processes; `None` if it can.
 pub fn unsupported_reason(scenario: &Scenario) -> Option<&'static str> {
     let mut found = scenario.leases.is_some().then_some("its accounts come from services that only the simulator has");
+    if scenario.load.plugin_clients > 0 {
+        found = Some("its plugin runs only in the simulator: use `ci/plugins`");
+    }
     if scenario.old_release {
         found = Some("it needs the programs of two releases: use `deploy/drills/mixed-versions`");
     }

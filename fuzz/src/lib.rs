@@ -11,6 +11,7 @@ mod foreign_snapshot;
 mod incident;
 mod log_segment;
 mod mongodb;
+mod outside;
 mod server;
 mod text;
 mod wire;
@@ -41,6 +42,8 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("incident", incident::fuzz_incident),
     ("log-segment", log_segment::fuzz_log_segment),
     ("mongodb", mongodb::fuzz_mongodb),
+    ("plugin-greeting", outside::fuzz_plugin_greeting),
+    ("redis-reply", outside::fuzz_redis_reply),
     ("request", server::fuzz_requests),
 ];
 

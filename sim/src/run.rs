@@ -62,6 +62,7 @@ pub fn run(
         dr_kms,
         self_init: scenario.self_init,
         accounts,
+        has_plugin: scenario.load.plugin_clients > 0,
         stand_in,
         // The toy server has no places for delays.
         delays: if stand_in { DelayLevel::None } else { DelayLevel::from_seed(seed, scenario.stalls) },

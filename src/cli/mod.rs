@@ -44,6 +44,10 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 #[inline(never)]
 fn run_with(args: &mut dyn Iterator<Item = OsString>) -> ExitCode {
     let brand = Brand::of_program(&args.next().unwrap_or_default());
+    let mut args = args.peekable();
+    if args.next_if_eq(&holdfast_base::runtime::real::LAUNCH_ARGUMENT).is_some() {
+        return holdfast_base::runtime::real::launch_program();
+    }
     let env = Env::of_process(&brand);
     if let Some(line) = env.var("COMP_LINE") {
         let point = env.var("COMP_POINT").and_then(|point| point.parse().ok());

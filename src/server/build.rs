@@ -212,6 +212,7 @@ pub(super) fn core_settings(config: &Config) -> Settings {
         log_slow_requests: config.log_slow_requests,
         audit: audit_settings(config),
         standby_reads: config.standby_reads,
+        plugins: config.plugins.clone(),
         sanitized: super::sanitized::to_json(config),
     }
 }
@@ -232,7 +233,7 @@ pub(super) fn audit_settings(config: &Config) -> AuditSettings {
             .chain(&config.node_key_path)
             .filter_map(|file| Some(file.parent()?.to_path_buf())),
     );
-    closed.extend(config.directories.iter().cloned());
+    closed.extend(config.directories.iter().chain(&config.plugins.directory).cloned());
     // A path without a directory is in the working directory.
     closed.retain(|directory| !directory.as_os_str().is_empty());
     AuditSettings {

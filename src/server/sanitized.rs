@@ -32,7 +32,7 @@ pub(crate) fn to_json(config: &Config) -> Map<String, Value> {
         "log_level": config.log.level.name(),
         "max_lease_ttl": seconds(config.max_lease_ttl),
         "pid_file": config.pid_file.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
-        "plugin_directory": "",
+        "plugin_directory": config.plugins.directory.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
         "raw_storage_endpoint": false,
         "seals": seals_to_json(config),
         "storage": {

@@ -1,16 +1,9 @@
 """Checks the contract of accounts on real servers."""
 
 import argparse
-import os
-import re
-import shutil
-import subprocess
-import sys
-import tempfile
-import time
-import traceback
 from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import contract
@@ -19,6 +12,7 @@ import move
 from cluster import Cluster
 from harness import Harness
 from rates import compare_rates
+from runner import isolated_folder, run_checks
 from service import Service
 from services import SERVICES
 
@@ -34,9 +28,6 @@ def parse_arguments() -> argparse.Namespace:
     arguments = parser.parse_intermixed_args()
     if unknown := set(arguments.services) - set(SERVICES):
         parser.error(f"unknown service {unknown.pop()}: expected one of {', '.join(SERVICES)}")
-    # The services use fixed ports, and may mount over files of the system.
-    if not arguments.list and not (arguments.isolated and os.getpid() == 1):
-        parser.error("the suite needs the namespaces that ci/accounts creates")
     return arguments
 
 
@@ -45,21 +36,7 @@ def list_checks(service: Service) -> list[Callable[[Harness], None]]:
     return shared + [getattr(service, name) for name in dir(service) if name.startswith("check_")]
 
 
-def run_checks(harness: Harness, pattern: str) -> bool:
-    checks, passed = [check for check in list_checks(harness.service) if re.search(pattern, check.__name__)], 0
-    for check in checks:
-        began, verdict = time.monotonic(), "FAILED"
-        try:
-            check(harness)
-            passed, verdict = passed + 1, "ok"
-        except Exception:  # noqa: BLE001 - each client has its own errors, and the other checks must still run
-            traceback.print_exc()
-        print(f"{check.__name__.removeprefix('check_')}: {verdict}, {time.monotonic() - began:.0f} s")
-    print(f"{passed} of {len(checks)} checks passed")
-    return 0 < passed == len(checks)
-
-
-def run_service(arguments: argparse.Namespace, folder: Path) -> bool:
+def run_service(arguments: argparse.Namespace, folder: Path) -> None:
     (folder / "service").mkdir()
     service = SERVICES[arguments.isolated](folder / "service")
     with ExitStack() as cleanup:
@@ -67,10 +44,11 @@ def run_service(arguments: argparse.Namespace, folder: Path) -> bool:
         service.start()
         if arguments.rates:
             compare_rates(service)
-            return True
+            return
         cluster = cleanup.enter_context(Cluster.of_holdfast(folder))
         cluster.initialize()
-        return run_checks(Harness(cluster, service, arguments.turn), arguments.only)
+        harness = Harness(cluster, service, arguments.turn)
+        run_checks({check.__name__: partial(check, harness) for check in list_checks(service)}, arguments.only)
 
 
 def main() -> None:
@@ -79,16 +57,8 @@ def main() -> None:
         names = arguments.services or list(SERVICES)
         print(" ".join(names) if arguments.turn is None else names[arguments.turn % len(names)])
         return
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    folder, passed = Path(tempfile.mkdtemp(prefix="holdfast-accounts-")), False
-    try:
-        passed = run_service(arguments, folder)
-    finally:
-        if not passed:
-            print(f"The logs are in {folder}")
-    if not passed:
-        sys.exit(1)
-    shutil.rmtree(folder, ignore_errors=True)
+    with isolated_folder("accounts") as folder:
+        run_service(arguments, folder)
 
 
 main()

@@ -30,6 +30,8 @@ class Cluster:
         self.port = self.ports[0]
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.unseal_key = self.root_token = ""
+        # Further lines of each node's configuration, and further variables.
+        self.settings, self.environment = "", {"AWS_EC2_METADATA_DISABLED": "true"}
 
     @classmethod
     def of_holdfast(cls, folder: Path, size: int = 1) -> Self:
@@ -67,12 +69,24 @@ class Cluster:
             api_addr = "http://127.0.0.1:{port}"
             cluster_addr = "https://127.0.0.1:{port + 1}"
             disable_mlock = true
+            {self.settings}
         """)
         command = [self.program, "server", f"-config={folder}/server.hcl", *flags]
-        environment = {"HOME": str(folder), "AWS_EC2_METADATA_DISABLED": "true"}
+        environment = self.environment | {"HOME": str(folder)}
         with (folder / "server.log").open("a") as log:
             self.processes[port] = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         wait_for("the start of a node", lambda: self.poll(port, "sys/seal-status"))
+
+    def take_over(self, snapshot: bytes, old: Self) -> None:
+        """Starts with the data of a snapshot of Vault."""
+        (self.folder / "vault.snap").write_bytes(snapshot)
+        (self.folder / "moved.snap").unlink(missing_ok=True)
+        command = [self.program, "migrate", "from-snapshot", f"-unseal-key={old.unseal_key}", "-output=moved.snap", "vault.snap"]
+        report = subprocess.run(command, cwd=self.folder, env={}, capture_output=True, text=True, check=False)
+        assert report.returncode == 0, report.stdout + report.stderr
+        self.unseal_key, self.root_token = old.unseal_key, old.root_token
+        self.start(self.port, f"-restore={self.folder}/moved.snap")
+        self.unseal(self.port)
 
     def unseal(self, port: int) -> None:
         wait_for("the seal of a node", lambda: self.poll(port, "sys/seal-status").get("t"))
@@ -105,7 +119,8 @@ class Cluster:
     def send(self, port: int, method: str, path: str, body: Json = None) -> bytes:
         try:
             with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_SECONDS)) as connection:
-                connection.request(method, f"/v1/{path}", None if body is None else json.dumps(body), {"X-Vault-Token": self.root_token})
+                content = body if body is None or isinstance(body, bytes) else json.dumps(body)
+                connection.request(method, f"/v1/{path}", content, {"X-Vault-Token": self.root_token})
                 response = connection.getresponse()
                 status, content = response.status, response.read()
         except (OSError, http.client.HTTPException) as error:

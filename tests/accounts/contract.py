@@ -15,7 +15,8 @@ PASSWORD_CHARACTERS = "'\"`\\;$%{}@:/?#&=,*()<+ é"
 
 
 def list_checks(service: Service) -> list[Callable[[Harness], None]]:
-    checks = [check_revocation, check_expiry, check_deletion_orders, check_special_characters]
+    checks = [check_revocation, check_expiry, check_deletion_orders]
+    checks += [check_special_characters] if service.has_passwords else []
     checks += [check_corrections] if service.broken_revocations else []
     checks += [check_possessions] if service.possessions else []
     checks += [check_root_rotation] if service.rotate_root_path else []
@@ -47,9 +48,12 @@ def check_revocation(harness: Harness) -> None:
 
 def check_expiry(harness: Harness) -> None:
     mount = harness.mount()
+    if not harness.service.renews:
+        harness.cluster.call("POST", f"sys/mounts/{mount.path}/tune", {"default_lease_ttl": 10})
     lease = mount.lease()
     session = harness.open_session(lease.account)
-    harness.cluster.call("POST", "sys/leases/renew", {"lease_id": lease.id, "increment": 2})
+    if harness.service.renews:
+        harness.cluster.call("POST", "sys/leases/renew", {"lease_id": lease.id, "increment": 2})
     wait_for("the expiry", lambda: mount.count_leases() == 0)
     harness.expect_ended(lease.account, session)
 

@@ -25,10 +25,6 @@ def attempt(request: Callable[[], T]) -> T | None:
         return None
 
 
-def read_account(answer: Json) -> Account:
-    return Account(answer["data"]["username"], answer["data"]["password"])
-
-
 @dataclass(frozen=True)
 class Lease:
     id: str
@@ -85,8 +81,8 @@ class Mount:
             self.call("POST", write.path, write.body)
 
     def lease(self, role: str = "app") -> Lease:
-        answer = self.call("GET", f"creds/{role}")
-        return Lease(answer["lease_id"], read_account(answer))
+        answer = self.harness.service.request_account(self, role)
+        return Lease(answer["lease_id"], self.harness.service.read_account(answer["data"]))
 
     def revoke(self, lease: Lease) -> None:
         self.harness.cluster.call("POST", "sys/leases/revoke", {"lease_id": lease.id, "sync": True})
@@ -100,7 +96,7 @@ class Mount:
             return 0
 
     def usernames(self) -> set[str]:
-        return {name for name in self.harness.service.usernames() if name.startswith(f"v-{self.path}-")}
+        return self.harness.service.usernames_of(self)
 
     def add_static_role(self, suffix: str = "", period_seconds: int = DAY_SECONDS) -> Account:
         """Creates the role `fixed`, and returns its account as it was before."""
@@ -110,7 +106,7 @@ class Mount:
         return account
 
     def static_account(self) -> Account:
-        return read_account(self.call("GET", f"{self.harness.service.static_credentials_path}/fixed"))
+        return self.harness.service.read_account(self.call("GET", f"{self.harness.service.static_credentials_path}/fixed")["data"])
 
     def rotate_static_role(self) -> None:
         self.call("POST", "rotate-role/fixed")

@@ -60,6 +60,9 @@ class Service(ABC):
     port: int
     # Whether the engine can end the open sessions of an account.
     ends_sessions: ClassVar[bool] = True
+    # Whether leases can be renewed, and whether the engine chooses the passwords.
+    renews: ClassVar[bool] = True
+    has_passwords: ClassVar[bool] = True
     # The path that rotates the administrator's password, if the engine has one.
     rotate_root_path: ClassVar[str | None] = None
     # The path before the name of a static role, if the engine has such roles.
@@ -122,6 +125,16 @@ class Service(ABC):
     @abstractmethod
     def usernames(self) -> set[str]:
         """Returns the names of all accounts that are not locked."""
+
+    def request_account(self, mount: "Mount", role: str) -> Json:
+        return mount.call("GET", f"creds/{role}")
+
+    def read_account(self, data: Json) -> Account:
+        return Account(data["username"], data["password"])
+
+    def usernames_of(self, mount: "Mount") -> set[str]:
+        """Returns the accounts that the mount has created."""
+        return {name for name in self.usernames() if name.startswith(f"v-{mount.path}-")}
 
     def create_account(self, account: Account, admin: Account) -> None:
         """Creates an account whose sessions work, and whose password this administrator may set. Static roles need it."""

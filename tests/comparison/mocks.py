@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs
+from uuid import uuid4
 
 from fixtures import FOLDER, read_merged
 from servers import Json
@@ -20,7 +21,8 @@ AWS_RESULTS = {
     "AssumeRole": f"<Credentials>{KEY}<SessionToken>session</SessionToken><Expiration>EXPIRY</Expiration></Credentials>"
     "<AssumedRoleUser><Arn>arn:aws:sts::123456789012:assumed-role/a/ann</Arn><AssumedRoleId>AROAA:ann</AssumedRoleId></AssumedRoleUser>",
 }
-DOCUMENTS = read_merged(FOLDER / "mock.toml")["documents"] | {
+SETTINGS = read_merged(FOLDER / "mock.toml")
+DOCUMENTS = SETTINGS["documents"] | {
     "/.well-known/openid-configuration": {
         "issuer": URL,
         "jwks_uri": f"{URL}/keys",
@@ -49,8 +51,17 @@ class Handler(BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
 
     def do_GET(self) -> None:
-        form = parse_qs(self.rfile.read(int(self.headers.get("Content-Length", 0))).decode(errors="replace"))
-        path = self.path.partition("?")[0]
+        body, path = self.rfile.read(int(self.headers.get("Content-Length", 0))), self.path.partition("?")[0]
+        for reply in SETTINGS.get("reply", []):
+            if fnmatchcase(f"{self.command} {path}", reply["request"]) and reply["header"] in self.headers:
+                answer = reply.get("body")
+                if name := reply.get("id_field"):
+                    request = json.loads(body)
+                    answer = request | answer | {name: request.get(name) or str(uuid4())}
+                return self.reply(reply.get("status", 200), "application/json", "" if answer is None else json.dumps(answer))
+        if self.command in ("PUT", "DELETE"):
+            return self.reply(204, "application/json", "")
+        form = parse_qs(body.decode(errors="replace"))
         lookups = ((name, usual) for name, (pattern, usual) in LOOKUPS.items() if fnmatchcase(path, pattern))
         name, usual = (path, DOCUMENTS[path]) if path in DOCUMENTS else next(lookups, (path, 404))
         answer = ANSWERS.get(form["Action"][0]) if "Action" in form else ANSWERS.get(name, usual)
@@ -61,13 +72,7 @@ class Handler(BaseHTTPRequestHandler):
         else:
             self.reply(200, "application/json", json.dumps(answer))
 
-    do_POST = do_GET
-
-    def do_PUT(self) -> None:
-        self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        self.reply(204, "application/json", "")
-
-    do_DELETE = do_PUT
+    do_POST = do_PUT = do_DELETE = do_GET
 
     def reply(self, status: int, content_type: str, body: str) -> None:
         self.send_response_only(status)

@@ -120,6 +120,8 @@ pub struct Description<'a> {
     pub split_record: fn(&StoredRecord<'_>) -> Option<Objects>,
     /// The credentials that the reports show.
     pub credentials: &'static [CredentialSource],
+    /// The names for `plugin_name` that need no external plugin.
+    pub database_plugins: &'static [&'static str],
     /// Converts a mount in a snapshot of Vault or OpenBao; `None` leaves such mounts out.
     pub importer: Option<&'static dyn Importer>,
     /// The objects that `migrate from-server` and `migrate compare` read; none leaves such mounts out.
@@ -151,6 +153,7 @@ impl Description<'_> {
         unnamed_records: &[],
         split_record: |_| None,
         credentials: &[],
+        database_plugins: &[],
         importer: None,
         migrated_objects: &[],
     };

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::intent::decode;
 use crate::lease::ErasedLeases;
-use crate::logical::Result;
+use crate::logical::{Response, Result};
 use crate::{Call, MountTxn, json as record};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
@@ -38,6 +38,24 @@ pub fn keep(call: &mut Call<'_>, key: &str, setting: &impl Serialize) {
 pub async fn load<T: DeserializeOwned>(txn: &mut dyn MountTxn, key: &str) -> Result<Option<T>> {
     let deleted: Option<DeletedSetting> = record::get(txn, &storage_key(key)).await?;
     deleted.map(|deleted| decode(&deleted.setting)).transpose()
+}
+
+/// Serves the deletion of the setting whose key is the path of the request.
+pub async fn serve_delete(mut call: Call<'_>) -> Result<Response> {
+    let key = call.path;
+    if let Some(setting) = record::get::<Value>(call.txn, key).await? {
+        keep(&mut call, key, &setting);
+        call.txn.delete(key);
+    }
+    Ok(Response::empty())
+}
+
+/// Returns a setting for a revocation: the present one, or else the deleted one.
+pub async fn load_present_or_deleted<T: DeserializeOwned>(txn: &mut dyn MountTxn, key: &str) -> Result<Option<T>> {
+    if let Some(present) = txn.get(key).await? {
+        return record::decode(key, &present).map(Some);
+    }
+    load(txn, key).await
 }
 
 pub async fn are_none_left(txn: &mut dyn MountTxn) -> Result<bool> {

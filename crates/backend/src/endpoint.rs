@@ -4,8 +4,10 @@
 use std::borrow::Cow;
 
 use futures_util::future::BoxFuture;
+use serde_json::Value;
 
 use crate::logical::endpoint::{self, OperationHandler};
+use crate::logical::request::OTHER_FIELDS;
 use crate::logical::route::Field;
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::policy::blanks::resolve_blanks;
@@ -141,6 +143,11 @@ pub fn admit<'a, F>(
         && let Some(name) = request.data.keys().chain(&request.misplaced).find(|it| !admitted.data.contains_key(*it))
     {
         return Err(Error::field(&format!("{name:.64}"), "is not a field of this path"));
+    }
+    let is_other = |(name, _): &(&String, &Value)| !row.fields.iter().any(|field| field.name == *name);
+    if served.takes_other_fields && request.data.iter().any(|field| is_other(&field)) {
+        let others = request.data.iter().filter(is_other).map(|(name, value)| (name.clone(), value.clone()));
+        admitted.to_mut().data.insert(OTHER_FIELDS.into(), Value::Object(others.collect()));
     }
     let is_action = target == RequestTarget::Action;
     let warnings = if is_action { Vec::new() } else { resolve_blanks(row.fields, &mut admitted)? };

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::logical::{Error, Result};
+use crate::plugin::PluginHost;
 use crate::{BoxResult, MountCache, MountTxn, NewLease, json};
 use holdfast_base::runtime::{Runtime, UnixTime};
 
@@ -120,6 +121,10 @@ pub struct ExternalContext<'a> {
     pub data: &'a mut dyn MountTxn,
     /// Path of the mount with a slash at the end.
     pub mount: &'a str,
+    /// UUID of the mount.
+    pub mount_id: [u8; 16],
+    /// `None` in a child namespace.
+    pub plugins: Option<&'a dyn PluginHost>,
     /// Wall time at the start of the call.
     pub now: UnixTime,
     /// Memory of the backend for this mount.

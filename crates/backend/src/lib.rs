@@ -42,6 +42,7 @@ mod login;
 mod mount_memory;
 pub mod objects;
 pub mod passwords;
+pub mod plugin;
 pub mod policy;
 pub mod redirect_uri;
 pub mod rotation;

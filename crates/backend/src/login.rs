@@ -41,6 +41,9 @@ pub struct Login {
     pub remembered: BTreeMap<String, String>,
     /// Warnings that clients show to the user.
     pub warnings: Vec<String>,
+    /// Whether the token cannot be renewed.
+    #[serde(default)]
+    pub refuses_renewal: bool,
 }
 
 /// Name of a caller at one mount.

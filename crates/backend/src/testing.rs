@@ -142,7 +142,19 @@ impl<B: Backend> TestMount<B> {
 
     fn external_context<'a>(&'a mut self, runtime: &'a Runtime) -> (&'a dyn Backend, ExternalContext<'a>) {
         let TestMount { backend, data, now, environment, cache: kept, .. } = self;
-        (&*backend, ExternalContext { runtime, data, mount: "mount/", now: *now, kept, environment })
+        (
+            &*backend,
+            ExternalContext {
+                runtime,
+                data,
+                mount: "mount/",
+                mount_id: [0; 16],
+                plugins: None,
+                now: *now,
+                kept,
+                environment,
+            },
+        )
     }
 
     /// Ends the lease with this secret.

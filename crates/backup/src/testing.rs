@@ -25,6 +25,7 @@ pub(crate) async fn empty_core() -> Core {
         serves_scrapers: false,
         log_slow_requests: None,
         audit: AuditSettings::default(),
+        plugins: Default::default(),
         standby_reads: false,
         sanitized: Map::new(),
     };

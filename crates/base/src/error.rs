@@ -52,6 +52,9 @@ pub enum Error {
     /// 500: a bug, or damaged data.
     #[error("internal error: {0}")]
     Internal(String),
+    /// A plugin has chosen this status and message.
+    #[error("{message}")]
+    Plugin { status: u16, message: String },
     /// This node cannot serve the request, but the active node can. Clients never see this error: the standby
     /// forwards the request or redirects the client.
     #[error("this node is not the active node")]

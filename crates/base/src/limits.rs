@@ -232,6 +232,12 @@ pub const OUTSIDE_EFFECT: Duration = OUTSIDE.saturating_add(OUTSIDE_LATE);
 /// Size of the data that an engine may store with a lease, in bytes.
 pub const LEASE_SECRET_BYTES: usize = 4096;
 
+/// Like [`LEASE_SECRET_BYTES`], for a plugin. Its lease has the whole response.
+pub const PLUGIN_LEASE_BYTES: usize = 64 * 1024;
+
+/// Resident memory at which a plugin is killed.
+pub const PROGRAM_MEMORY_BYTES: usize = 2 << 30;
+
 /// Size of one encoded log entry in bytes (Vault's `max_entry_size`).
 pub const ENTRY_BYTES_MAX: usize = 1024 * 1024;
 

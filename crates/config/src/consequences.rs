@@ -21,7 +21,11 @@ pub(crate) const TOP_LEVEL: Table = &[
     (&["introspection_endpoint"], "sys/internal/inspect is not served"),
     (&["kms_library"], "managed keys are not served"),
     (&["observations", "reporting"], "no such records are written or sent"),
-    (&["plugin", "plugins", "plugin_directory"], "external plugins do not run"),
+    (
+        &["plugin_file_permissions", "plugin_file_uid"],
+        "only the registered SHA-256 decides whether a plugin's file may run",
+    ),
+    (&["plugins", "plugin_auto_download", "plugin_oci_auth"], "plugins are not downloaded"),
     (&["raw_storage_endpoint"], "sys/raw is not served"),
     (&["remove_irrevocable_lease_after"], "a lease that cannot be revoked stays until an operator removes it"),
     (&["replication"], "performance replication is not served, and only the API sets up a second site"),

@@ -30,6 +30,7 @@ pub mod listener;
 pub mod lockout;
 pub mod logging;
 pub mod options;
+pub mod plugins;
 mod process;
 mod registration;
 mod response_headers;
@@ -80,6 +81,7 @@ pub struct Config {
     pub pid_file: Option<PathBuf>,
     /// If set, the process can write files only in the directories of this configuration and in these.
     pub landlock: Option<Vec<PathBuf>>,
+    pub plugins: plugins::Plugins,
     /// The conditions under which failed logins lock a user out.
     pub user_lockout: lockout::Lockouts,
     /// True if memory may be swapped.
@@ -474,6 +476,7 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<Config, ConfigError
     let further = top.list("landlock_paths")?.into_iter().map(PathBuf::from).collect();
     let landlock = top.flag("landlock")?.unwrap_or(false).then_some(further);
     let mut config = Config {
+        plugins: plugins::read(&top, landlock.is_some(), &mut notes)?,
         landlock,
         user_lockout: lockout::read(&top, env, &mut notes)?,
         storage,
@@ -609,15 +612,12 @@ const LATER: &[&str] = &[
     "kms_library",
     "license_path",
     "observations",
-    "plugin",
     "plugin_oci_auth",
     "plugins",
-    "plugin_directory",
     "plugin_download_behavior",
     "plugin_download_max_size",
     "plugin_file_permissions",
     "plugin_file_uid",
-    "plugin_tmpdir",
     "post_unseal_trace_directory",
     "remove_irrevocable_lease_after",
     "replication",

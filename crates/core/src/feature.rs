@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 
 use crate::Core;
 use crate::api::endpoint::Endpoint;
+use crate::request::plugin::PluginRunner;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_node::state::UnsealedKeys;
@@ -45,6 +46,10 @@ pub trait Feature: Any + Send + Sync {
     fn update_gauges(&self, _core: &Core) {}
 
     fn as_snapshots(&self) -> Option<&dyn Snapshots> {
+        None
+    }
+
+    fn as_plugins(&self) -> Option<Arc<dyn PluginRunner>> {
         None
     }
 }

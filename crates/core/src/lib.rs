@@ -31,6 +31,7 @@ use crate::feature::Feature;
 use crate::request::authorize::AccessControl;
 use crate::request::lease::LeaseState;
 use crate::request::limits::ClientLimits;
+use crate::request::plugin::PluginRunner;
 use crate::request::{RequestTracking, audit_devices};
 use holdfast_backend::catalog::Catalog;
 use holdfast_backend::logical::Error;
@@ -69,6 +70,7 @@ pub struct Settings {
     pub audit: AuditSettings,
     /// Whether this node answers reads while it is a standby.
     pub standby_reads: bool,
+    pub plugins: holdfast_config::plugins::Plugins,
     /// The configuration without its secrets, as `sys/config/state/sanitized` returns it.
     pub sanitized: serde_json::Map<String, serde_json::Value>,
 }
@@ -96,6 +98,7 @@ pub struct CoreInner {
     pub(crate) limits: ClientLimits,
     pub(crate) auditing: audit_devices::AuditDevices,
     features: Vec<Box<dyn Feature>>,
+    plugins: Option<Arc<dyn PluginRunner>>,
     pub rows: BuiltinRows,
     pub(crate) traffic: RequestTracking,
     /// The canonical `administrative_namespace_path`.
@@ -125,7 +128,9 @@ impl Core {
         let auditing = audit_devices::AuditDevices::new(&runtime, &metrics, settings.audit.clone());
         let state = SharedState::new(runtime.clone(), raft.clone(), metrics.clone());
         let bounds = TtlBounds { default: settings.default_lease_ttl, max: settings.max_lease_ttl };
-        let mounts = Arc::new(Mounts::new(runtime.clone(), state.clone(), bounds).with_catalog(catalog));
+        let plugins = features.iter().find_map(|feature| feature.as_plugins());
+        let mounts = Mounts::new(runtime.clone(), state.clone(), bounds).with_catalog(catalog);
+        let mounts = Arc::new(mounts.with_plugins(plugins.clone().map(|runner| runner as _)));
         let entities = Arc::new(EntityCache::new(runtime.clone(), state.clone()));
         let access = AccessControl::new(runtime.clone(), state.clone(), entities, Arc::clone(&mounts));
         let work_came = Arc::new(tokio::sync::Notify::new());
@@ -168,6 +173,7 @@ impl Core {
                 limits,
                 rows: BuiltinRows::new(&features),
                 features,
+                plugins,
                 traffic: RequestTracking::default(),
                 administrative_namespace: OnceLock::new(),
                 journal,

@@ -2,12 +2,16 @@
 #![forbid(unsafe_code)]
 
 pub mod aws;
+pub mod consul;
 #[cfg(not(madsim))]
 pub mod database;
+pub mod kubernetes;
 pub mod ldap;
+pub mod nomad;
 pub mod pki;
 pub mod rabbitmq;
 mod reference;
+mod rest;
 pub mod ssh;
 pub mod template;
 pub mod transit;

@@ -74,6 +74,7 @@ pub fn error_reply(error: &Error, request_id: &str) -> Reply {
         Error::TooLarge | Error::EntryTooLarge => errors_reply(413, &[&error.to_string()]),
         Error::TooMany { message, headers } => add_headers(errors_reply(429, &[message]), headers),
         Error::With { error, headers } => add_headers(error_reply(error, request_id), headers),
+        Error::Plugin { status, message } => errors_reply(*status, &[message]),
         Error::Sealed => errors_reply(503, &["Vault is sealed"]),
         Error::Unavailable(message) => retry_later_reply(message),
         Error::Standby => retry_later_reply("there is currently no active node"),

@@ -3,7 +3,6 @@
 mod import;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use http::header::AUTHORIZATION;
 use serde::{Deserialize, Serialize};
@@ -22,14 +21,11 @@ use holdfast_backend::{
 };
 use holdfast_base::limits;
 use holdfast_outbound::Http;
+use holdfast_outbound::kubernetes::{LabelSelector, credentials};
 
 pub struct Kubernetes;
 
 const CONFIG: &str = "config";
-
-/// Files of a pod with its own token and the CA certificate of the API server.
-const OWN_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
-const OWN_CA: &str = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt";
 
 const CONFIG_FIELDS: &[Field] = &[
     Field::new("kubernetes_host", FieldKind::Text, "The URL of the API server.")
@@ -439,19 +435,8 @@ async fn review_token(question: &Value, outside: ExternalContext<'_>) -> Result<
         Error::Internal(format!("cannot read the stored question to the Kubernetes API server: {error}"))
     })?;
     let jwt = question["jwt"].as_str().unwrap_or_default();
-    let disk = outside.runtime.for_server_identity().disk;
-    let own = async |path: &str| match config.disable_local_ca_jwt {
-        true => None,
-        false => disk.read(Path::new(path)).await.ok(),
-    };
-    let ca = match config.kubernetes_ca_cert.as_str() {
-        "" => own(OWN_CA).await.map(|pem| pem.to_vec()),
-        pem => Some(pem.as_bytes().to_vec()),
-    };
-    let reviewer = match config.token_reviewer_jwt.as_str() {
-        "" => own(OWN_TOKEN).await.map(|token| String::from_utf8_lossy(&token).trim().to_string()),
-        token => Some(token.to_string()),
-    };
+    let (ca, token) = (&config.kubernetes_ca_cert, &config.token_reviewer_jwt);
+    let (ca, reviewer) = credentials(outside.runtime, ca, token, !config.disable_local_ca_jwt).await;
     let http = http_client::client(&outside, ca);
     let asked = question["audience"].as_str().filter(|audience| !audience.is_empty());
     let mut spec = json!({ "token": jwt });
@@ -554,67 +539,6 @@ async fn fetch_json(http: &Http, url: String, bearer: &str) -> Result<(u16, Valu
 
 fn unreachable_error(error: holdfast_outbound::TransportError) -> Error {
     Error::Unavailable(format!("the Kubernetes API server did not answer: {error}"))
-}
-
-/// A label selector: kubernetes.io/docs/reference/kubernetes-api/common-definitions/label-selector.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
-struct LabelSelector {
-    match_labels: BTreeMap<String, String>,
-    match_expressions: Vec<LabelExpression>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct LabelExpression {
-    key: String,
-    operator: Operator,
-    #[serde(default)]
-    values: Vec<String>,
-}
-
-#[derive(Debug, Deserialize)]
-enum Operator {
-    In,
-    NotIn,
-    Exists,
-    DoesNotExist,
-}
-
-impl LabelSelector {
-    fn parse(text: &str) -> Result<LabelSelector, String> {
-        let selector: LabelSelector = serde_yaml_ng::from_str(text).map_err(|error| error.to_string())?;
-        let takes_values = |one: &LabelExpression| matches!(one.operator, Operator::In | Operator::NotIn);
-        if let Some(one) = selector.match_expressions.iter().find(|one| takes_values(one) == one.values.is_empty()) {
-            return Err(format!(
-                "for the key {:?}: In and NotIn need values, and the other operators take none",
-                one.key
-            ));
-        }
-        match selector.match_labels.is_empty() && selector.match_expressions.is_empty() {
-            true => Err("it selects all namespaces: use the namespace `*` for that".into()),
-            false => Ok(selector),
-        }
-    }
-
-    /// Whether the selector matches these labels, which are an object of strings or null.
-    fn matches_labels(&self, labels: &Value) -> bool {
-        let label = |key: &str| labels.get(key).and_then(Value::as_str);
-        let holds = |expression: &LabelExpression| {
-            let found = label(&expression.key);
-            let is_listed = found.is_some_and(|found| expression.values.iter().any(|value| value == found));
-            match expression.operator {
-                Operator::In => is_listed,
-                Operator::NotIn => !is_listed,
-                Operator::Exists => found.is_some(),
-                Operator::DoesNotExist => found.is_none(),
-            }
-        };
-        // `null` are the labels of a namespace that could not be read: no selector matches them.
-        labels.is_object()
-            && self.match_labels.iter().all(|(key, value)| label(key) == Some(value))
-            && self.match_expressions.iter().all(holds)
-    }
 }
 
 fn is_authenticated(status: &Value) -> bool {

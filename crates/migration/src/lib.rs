@@ -24,6 +24,7 @@ mod mfa;
 mod mounts;
 mod namespaces;
 mod output;
+mod plugins;
 mod policies;
 mod reader;
 mod settings;
@@ -68,6 +69,8 @@ pub struct ConvertOptions {
     pub max_lease_ttl: Duration,
     /// The `user_lockout` stanzas of the old server's configuration.
     pub user_lockout: Lockouts,
+    /// The plugin for the mounts of a type that is not built in, by `secret/TYPE` or `auth/TYPE`.
+    pub plugins: std::collections::BTreeMap<String, String>,
     /// Whether to make only the report.
     pub dry_run: bool,
 }
@@ -168,7 +171,7 @@ impl<'a> Conversion<'a> {
         for namespace in &tree.all {
             tables.push(self.in_namespace(namespace, |this| {
                 this.import_policies()?;
-                let mounts = this.import_mounts(&options.catalog)?;
+                let mounts = this.import_mounts(options)?;
                 this.register_namespace(&options.catalog, &mounts);
                 this.report_extensions(options, &mounts)?;
                 this.import_identity(&mounts)?;
@@ -186,6 +189,7 @@ impl<'a> Conversion<'a> {
         }
         self.put_setting(lockout::SETTING, &lockouts);
         self.import_settings(rotation)?;
+        self.import_plugins(options)?;
         for namespace in &tree.all {
             self.in_namespace(namespace, Self::report_other_records)?;
         }

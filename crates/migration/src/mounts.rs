@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::output::MountSink;
-use super::{Conversion, required};
-use holdfast_backend::catalog::{Catalog, check_options};
+use super::{Conversion, ConvertOptions, required};
+use holdfast_backend::catalog::check_options;
 use holdfast_backend::import::{ForeignMount, ForeignRecords, Import, ImportError, ImportResult, Importer, Object};
 use holdfast_backend::token::role::TokenType;
 use holdfast_base::limits::MOUNTS_MAX;
 use holdfast_node::mounts::table::{Mount, MountClass, TuneValue};
 use holdfast_node::record_writer::RecordWriter;
+use holdfast_plugins::import::PluginImporter;
 
 const TABLES: [(&str, MountClass); 4] = [
     ("core/mounts", MountClass::Secret),
@@ -58,7 +59,7 @@ impl MountTable {
 }
 
 impl Conversion<'_> {
-    pub(super) fn import_mounts(&mut self, catalog: &Catalog) -> ImportResult<MountTable> {
+    pub(super) fn import_mounts(&mut self, options: &ConvertOptions) -> ImportResult<MountTable> {
         let mut table = MountTable(BTreeMap::new());
         for (key, class) in TABLES {
             for entry in required("the table of mounts", self.mount_entries(key))? {
@@ -67,7 +68,7 @@ impl Conversion<'_> {
                 if required("a mount", self.is_empty_agent_registry(&entry))? {
                     continue;
                 }
-                let imported = self.import_mount(catalog, &entry, class, &path);
+                let imported = self.import_mount(options, &entry, class, &path);
                 let imported = self.report.or_leave_out(&path, imported)?;
                 // A mount of a namespace may have the path of an imported one.
                 let known = table.0.entry(path).or_default();
@@ -115,7 +116,7 @@ impl Conversion<'_> {
 
     fn import_mount(
         &mut self,
-        catalog: &Catalog,
+        options: &ConvertOptions,
         entry: &Object,
         class: MountClass,
         path: &str,
@@ -124,12 +125,14 @@ impl Conversion<'_> {
         if entry.flag("tainted")? {
             return Err(ImportError::unusable("the old server was removing this mount"));
         }
-        let record = Mount { namespace: self.namespace.record.number, ..parse_mount(entry, class, path)? };
-        let (kind, is_auth) = (&record.kind, class == MountClass::Auth);
+        let mut record = Mount { namespace: self.namespace.record.number, ..parse_mount(entry, class, path)? };
+        let (kind, is_auth) = (&record.kind.clone(), class == MountClass::Auth);
+        let backend = options.catalog.find(kind, is_auth, &record.options);
         let importer = if record.is_built_in() {
             None
+        } else if backend.is_none() && self.attach_plugin(options, entry, &mut record)? {
+            Some(&PluginImporter as &dyn Importer)
         } else {
-            let backend = catalog.find(kind, is_auth, &record.options);
             let what = if is_auth { "auth method" } else { "secret engine" };
             let backend =
                 backend.ok_or_else(|| ImportError::unusable(format!("this server has no {what} {kind:?}")))?;

@@ -33,10 +33,8 @@ const KNOWN_BELOW_SYS: [&str; 13] = [
 ];
 
 /// Records that are left out: their prefix, their path in the API, and the reason.
-const LEFT_OUT: [(&str, &str, &str); 2] = [
-    ("core/plugin-catalog/", "sys/plugins/catalog/", "this server runs no external plugins"),
-    ("sys/quotas/lease-count/", "sys/quotas/lease-count/", "its stored format is not public: create it again"),
-];
+const LEFT_OUT: [(&str, &str, &str); 1] =
+    [("sys/quotas/lease-count/", "sys/quotas/lease-count/", "its stored format is not public: create it again")];
 
 /// Imports one setting from its old record.
 type SettingImport<'a> = fn(&mut Conversion<'a>, &Object) -> ImportResult<()>;

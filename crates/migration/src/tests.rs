@@ -32,6 +32,7 @@ fn convert_with_output(more: &[(&str, Vec<u8>)]) -> ImportResult<(Report, output
     let mut conversion = Conversion::new(&tree, &workspace, output::Output::new(&workspace, &init, false))?;
     conversion.check_version()?;
     let options = ConvertOptions {
+        plugins: Default::default(),
         builtin_rows: BuiltinRows::new(&[]),
         catalog: Default::default(),
         max_lease_ttl: Duration::ZERO,
@@ -160,9 +161,9 @@ fn an_alias_of_two_groups_ends_the_import() {
 
 #[test]
 fn records_of_unknown_features_are_reported_once() {
-    let keys = ["sys/sync/a", "sys/sync/b", "sys/counters/a", "sys/other", "core/plugin-catalog/auth/own"];
+    let keys = ["sys/sync/a", "sys/sync/b", "sys/counters/a", "sys/other"];
     let report = convert(&keys.map(|key| (key, Vec::new()))).unwrap();
-    assert_eq!(paths(&report), ["sys/plugins/catalog/auth/own", "sys/other", "sys/sync"]);
+    assert_eq!(paths(&report), ["sys/other", "sys/sync"]);
 }
 
 #[test]

@@ -143,7 +143,14 @@ impl Conversion<'_> {
         let (uuid, accessor) = (mount.record.uuid, mount.record.accessor.clone());
         let own = entry.login.insert(Login { mount: uuid, accessor, data: BTreeMap::new() });
         let (internal_data, alias) = (auth.object("internal_data")?, auth.object("alias")?.text("name")?);
-        let login = ForeignLogin { path, internal_data: &internal_data, metadata: &entry.metadata, alias: &alias };
+        let login = ForeignLogin {
+            path,
+            auth,
+            issued: entry.created,
+            internal_data: &internal_data,
+            metadata: &entry.metadata,
+            alias: &alias,
+        };
         own.data = self.in_mount(mount, |import| importer.import_login(import, &login))?;
         Ok(())
     }

@@ -7,6 +7,8 @@ pub enum ApiMessage {
     PermissionDenied,
     /// The mount exists, but has no such endpoint.
     UnsupportedPath,
+    /// Most engines answer a read of missing settings with 404. That of Consul does not.
+    NotConfigured,
     UnknownToken,
     UnknownLease,
     SshExtensionRefused,
@@ -25,6 +27,7 @@ impl ApiMessage {
             ApiMessage::Sealed => &["is sealed"],
             ApiMessage::PermissionDenied => &["permission denied"],
             ApiMessage::UnsupportedPath => &["unsupported path"],
+            ApiMessage::NotConfigured => &["haven't been configured", "the mount has no connection to"],
             ApiMessage::UnknownToken => &["invalid accessor", "bad token"],
             ApiMessage::UnknownLease => &["invalid lease"],
             ApiMessage::SshExtensionRefused => &["extension"],

@@ -16,7 +16,7 @@ use holdfast_base::runtime::{Pool, Runtime, Stream};
 use holdfast_base::x509::{accept_version1, as_version3, is_ca_used_as_leaf};
 
 /// Certificates and keys, as files or as text. Files are read through the runtime's disk.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
     /// PEM file of trusted certificates. It has priority over `ca_path`.
     pub ca_cert: Option<PathBuf>,

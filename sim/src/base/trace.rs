@@ -258,6 +258,7 @@ const KEPT: &[&str] = &[
     "world",
     "node",
     "outside",
+    "plugin",
     "replication",
     "operator",
     "seal",

@@ -14,6 +14,7 @@
 //! | `leases` | I12: an account at an outside service exists as long as its lease | Gray and Cheriton 1989 | [`leases`] |
 //! | `events` | a subscriber gets each permitted change or is closed, and no other; agents show changes in time | `docs/users/events.md` | [`events`] |
 //! | `approvals` | a controlled request runs only with its approvals, once, and not after its end; approvals stay | `docs/users/approvals.md` | [`approvals`] |
+//! | `plugins` | no request reaches a plugin twice, no ended instance writes, and the plugin serves again | `docs/operations/plugins.md` | [`plugins`] |
 //! | `leftovers` | I12, I13: the records of a deleted namespace, mount, token or lease are deleted too | `docs/protocol.md` | [`leftovers`] |
 //! | `mounts` | I5: a mount has exactly the data written since it was enabled | Herlihy and Wing 1990, section 3 | [`mounts`] |
 //! | `objects` | each object behaves like its model, also in refusals and empty answers | Herlihy and Wing 1990; Wing and Gong 1993 | [`objects`] |
@@ -69,6 +70,7 @@ pub mod one_primary;
 pub mod operator;
 pub mod phantom_reads;
 pub mod plaintext;
+pub mod plugins;
 pub mod raft;
 pub mod recovery;
 pub mod recovery_point;
@@ -152,6 +154,7 @@ pub const PROPERTIES: &[Property] = &[
     Property { name: "mounts", check: mounts::check },
     Property { name: "objects", check: objects::check },
     Property { name: "approvals", check: approvals::check },
+    Property { name: "plugins", check: plugins::check },
     Property { name: "events", check: events::check },
     Property { name: "no-internal-error", check: internal_errors::check },
     Property { name: "sealed-means-sealed", check: sealed::check },

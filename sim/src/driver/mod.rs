@@ -57,6 +57,7 @@ use crate::workload::events::EventWorkload;
 use crate::workload::kv::KvWorkload;
 use crate::workload::leases::LeaseWorkload;
 use crate::workload::objects::ObjectWorkload;
+use crate::workload::plugins::PluginWorkload;
 use crate::workload::probe::WriteProbe;
 use crate::workload::throttle;
 
@@ -108,6 +109,7 @@ pub struct Driver {
     objects: Option<ObjectWorkload>,
     subscribers: Option<EventWorkload>,
     requesters: Option<ApprovalWorkload>,
+    plugin_clients: Option<PluginWorkload>,
     probe: Option<WriteProbe>,
     dependencies: dependencies::DependencyState,
     clients: Vec<JoinHandle<()>>,
@@ -177,6 +179,7 @@ impl Driver {
             objects: None,
             subscribers: None,
             requesters: None,
+            plugin_clients: None,
             probe: None,
             dependencies: dependencies::DependencyState::default(),
             keys: InitKeys::default(),
@@ -294,6 +297,9 @@ impl Driver {
         let count = Some(self.scenario.load.requesters).filter(|count| *count > 0);
         self.requesters = count.map(|count| ApprovalWorkload::new(self.cluster.clone(), count, &self.keys.token));
         self.clients.extend(self.requesters.iter().flat_map(ApprovalWorkload::start));
+        let count = Some(self.scenario.load.plugin_clients).filter(|count| *count > 0);
+        self.plugin_clients = count.map(|count| PluginWorkload::new(self.cluster.clone(), count, &self.keys.token));
+        self.clients.extend(self.plugin_clients.iter().flat_map(PluginWorkload::start));
         Ok(())
     }
 
@@ -304,6 +310,7 @@ impl Driver {
         self.objects.iter().for_each(ObjectWorkload::stop);
         self.subscribers.iter().for_each(EventWorkload::stop);
         self.requesters.iter().for_each(ApprovalWorkload::stop);
+        self.plugin_clients.iter().for_each(PluginWorkload::stop);
         for client in std::mem::take(&mut self.clients) {
             if let Err(error) = client.await {
                 self.violations.push(Violation::harness(format!("a client failed: {error}")));

@@ -8,6 +8,7 @@ pub mod leases;
 pub mod model;
 pub mod namespaces;
 pub mod objects;
+pub mod plugins;
 
 use std::time::Duration;
 

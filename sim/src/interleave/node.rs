@@ -75,6 +75,7 @@ pub async fn start(spec: ProcessSpec, runtime: Runtime) -> Result<Core, String> 
         serves_scrapers: true,
         log_slow_requests: None,
         audit: holdfast_core::AuditSettings::default(),
+        plugins: Default::default(),
         standby_reads: true,
         sanitized: Default::default(),
     };

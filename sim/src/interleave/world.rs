@@ -110,6 +110,7 @@ impl World {
     fn runtime(&self, node: &Node, start: u64) -> Runtime {
         let stream = |what: &str| format!("{what} {} {start}", node.name);
         Runtime {
+            programs: Default::default(),
             net: real::network(),
             disk: node.disk.disk(),
             clock: Clock::new(MadsimClock { trace: self.0.trace.clone(), skew_ns: node.skew_ns }),

@@ -48,6 +48,7 @@ pub fn json_schema() -> Value {
                     "read_percent": { "type": "integer", "minimum": 0, "maximum": 100, "default": 40 },
                     "cas_percent": { "type": "integer", "minimum": 0, "maximum": 100, "default": 20 },
                     "requesters": { "type": "integer", "minimum": 0, "default": 0, "description": "clients whose writes need approvals" },
+                    "plugin_clients": { "type": "integer", "minimum": 0, "default": 0, "description": "clients of a plugin that dies and hangs" },
                     "subscribers": { "type": "integer", "minimum": 0, "default": 0, "description": "clients that subscribe to events" },
                     "agents": { "type": "integer", "minimum": 0, "default": 0, "description": "agents with a template and a cache" },
                     "shown_within": { "$ref": "#/$defs/duration" },

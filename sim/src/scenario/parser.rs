@@ -71,6 +71,7 @@ struct RawLoad {
     read_percent: Option<u64>,
     cas_percent: Option<u64>,
     requesters: Option<usize>,
+    plugin_clients: Option<usize>,
     subscribers: Option<usize>,
     agents: Option<usize>,
     shown_within: Option<Spanned<String>>,
@@ -162,6 +163,7 @@ impl Parser<'_> {
             pause_max: or(&raw.load.pause_max, "pause_max", 80)?,
             deadline: or(&raw.load.deadline, "deadline", 6000)?,
             requesters: raw.load.requesters.unwrap_or(0),
+            plugin_clients: raw.load.plugin_clients.unwrap_or(0),
             events: EventsConfig {
                 subscribers: raw.load.subscribers.unwrap_or(0),
                 agents: raw.load.agents.unwrap_or(0),

@@ -101,6 +101,7 @@ const LOAD: &[&str] = &[
     "subscribers",
     "agents",
     "requesters",
+    "plugin_clients",
 ];
 const STEP: &[&str] = &["do", "times", "site", "who", "from", "to", "image", "for", "within", "steps", "as"];
 

@@ -45,9 +45,10 @@ const WITHOUT_SCRIPT: &[(&str, &[&str])] = &[
         ],
     ),
     ("it changes only the process that gets the request", &["* sys/loggers*"]),
+    ("it needs a program, which only `ci/plugins` and the scenarios of plugins have", &["* sys/plugins/*"]),
     (
         "it is always refused",
-        &["* sys/plugins/*", "POST sys/config/reload/{subsystem}", "* auth/approle/role/{role_name}/local-secret-ids"],
+        &["POST sys/config/reload/{subsystem}", "* auth/approle/role/{role_name}/local-secret-ids"],
     ),
     (
         "it only computes an answer",

@@ -240,6 +240,7 @@ impl Runner {
             dr_kms: None,
             self_init: None,
             accounts: self.script.has_services,
+            has_plugin: false,
             stand_in: false,
             delays: DelayLevel::None,
             limits: Some(if setting == Setting::LargePages { &LARGE_PAGES } else { &SMALL_PAGES }),

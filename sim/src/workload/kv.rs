@@ -33,6 +33,8 @@ pub struct KvConfig {
     pub events: super::events::EventsConfig,
     /// Number of clients whose writes need approvals.
     pub requesters: usize,
+    /// Number of clients that call a plugin.
+    pub plugin_clients: usize,
 }
 
 /// The load. Clones share its history and its stop switch.

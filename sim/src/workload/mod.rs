@@ -9,5 +9,6 @@ pub mod events;
 pub mod kv;
 pub mod leases;
 pub mod objects;
+pub mod plugins;
 pub mod probe;
 pub mod throttle;

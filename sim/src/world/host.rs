@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::fault::dependencies::CONSUL_ADDRESS;
-use crate::services::providers;
+use crate::services::{plugin, providers};
 use bytes::Bytes;
 use holdfast::server::{Environment, Node, Tuning};
-use holdfast_base::runtime::{Disk, Runtime};
+use holdfast_base::runtime::{Disk, Programs, Runtime};
 use holdfast_config::Config;
 use holdfast_http::health::reply_for_path;
 use holdfast_raft::state::EngineKind;
@@ -50,6 +50,7 @@ pub struct ProcessSpec {
     pub restore: Option<PathBuf>,
     pub audit: Vec<String>,
     pub has_consul: bool,
+    pub has_plugin: bool,
     pub performance_multiplier: u32,
     /// Size of a log segment in bytes.
     pub segment_bytes: u64,
@@ -64,6 +65,7 @@ pub async fn run(spec: ProcessSpec, runtime: Runtime) -> Result<(), String> {
     let Some(tls) = spec.tls.clone() else {
         return toy_server::run(spec, runtime).await.map_err(|error| error.to_string());
     };
+    let runtime = Runtime { programs: Programs::new(plugin::Launcher(runtime.clone())), ..runtime };
     let files = install_files(&spec, &tls).await.map_err(|error| error.to_string())?;
     let config = holdfast_config::load_unsupervised(&runtime.disk, &files, &BTreeMap::new(), &[])
         .await
@@ -134,8 +136,9 @@ async fn install_files(spec: &ProcessSpec, tls: &Tls) -> std::io::Result<[PathBu
     let ProcessSpec { label, address, others, audit, seals, .. } = spec;
     let consul =
         spec.has_consul.then(|| format!("service_registration \"consul\" {{\n  address = \"{CONSUL_ADDRESS}\"\n}}\n"));
-    let seal =
-        &(seals.to_hcl() + &consul.unwrap_or_default() + &spec.self_init.map(self_init::to_hcl).unwrap_or_default());
+    let plugins = spec.has_plugin.then(|| format!("plugin_directory = \"{ETC}\"\n"));
+    let stanzas = [Some(seals.to_hcl()), consul, plugins, spec.self_init.map(self_init::to_hcl)];
+    let seal = &String::from_iter(stanzas.into_iter().flatten());
     let node = NodeInstallation {
         label,
         address: *address,
@@ -146,7 +149,7 @@ async fn install_files(spec: &ProcessSpec, tls: &Tls) -> std::io::Result<[PathBu
         collector: &collector,
         seal,
     };
-    for (name, text) in node.files(tls) {
+    for (name, text) in node.files(tls).into_iter().chain(spec.has_plugin.then(|| (plugin::NAME, String::new()))) {
         spec.disk.replace(&Path::new(ETC).join(name), Bytes::from(text)).await?;
     }
     spec.disk.sync_dir(Path::new("/")).await?;

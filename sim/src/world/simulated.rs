@@ -68,6 +68,8 @@ pub struct WorldSettings {
     pub self_init: Option<usize>,
     /// Whether there are a database and a service that hand out accounts.
     pub accounts: bool,
+    /// Whether the nodes have a `plugin_directory` with the simulated plugin.
+    pub has_plugin: bool,
     /// Whether the toy server of [`super::toy_server`] runs on the nodes instead of Holdfast.
     pub stand_in: bool,
     pub delays: DelayLevel,
@@ -507,6 +509,7 @@ impl SimCluster {
         let net = SimNetwork { host, names, gate: gate.clone(), collector, outage, trace: trace.clone(), wire };
         Runtime {
             net: Network::new(net),
+            programs: Default::default(),
             disk,
             clock: Clock::new(clock.with_jumps(self.0.jumps.clone())),
             entropy: Entropy::seeded(stream_seed(seed, &format!("entropy {name} {start}"))),
@@ -740,6 +743,7 @@ async fn run_process(hands: SimCluster, node: Arc<Node>) {
         tls: hands.0.tls.clone(),
         audit: hands.0.settings.audit.clone(),
         has_consul: node.has_consul.load(Ordering::Relaxed),
+        has_plugin: hands.0.settings.has_plugin,
         performance_multiplier: hands.0.settings.performance_multiplier,
         seals: node.seals.clone(),
         sigterm: Arc::clone(&node.sigterm),

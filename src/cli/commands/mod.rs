@@ -42,6 +42,7 @@ pub mod operator;
 mod pages;
 pub mod path_help;
 pub mod pki;
+mod plugin;
 pub mod policy;
 pub mod policy_explain;
 pub mod policy_history;
@@ -152,6 +153,8 @@ pub(crate) enum ProgramCommand {
     Version(version::Version),
     /// Print which versions the server has run.
     VersionHistory(version::VersionHistory),
+    /// Interact with external plugins.
+    Plugin(plugin::Plugin),
     /// Interact with namespaces.
     Namespace(namespace::Namespace),
     /// Recover secrets, a policy or a mount from a loaded snapshot.
@@ -234,6 +237,7 @@ pub(crate) async fn execute(context: &Context, command: ProgramCommand) -> Outco
         ProgramCommand::Print(Print::Token(_)) => print_token(context).await,
         // Unreachable: a server starts its own runtime.
         ProgramCommand::Server(_) => Err(Failure::local("the server is started elsewhere")),
+        ProgramCommand::Plugin(args) => plugin::run(context, args).await,
         ProgramCommand::Namespace(args) => namespace::run(context, args).await,
         ProgramCommand::Recover(args) => recover::run(context, args).await,
         ProgramCommand::Access(access) => access::run(context, access).await,

@@ -85,12 +85,12 @@ fn a_dry_run_checks_the_configuration_and_writes_nothing() {
     let run = |flags: &[&str]| {
         from_snapshot(folder.path(), "", &arguments(&example.keys("unseal_keys"), flags, &example.file))
     };
-    let config = "storage \"consul\" {}\nlistener \"tcp\" { tls_disable = true }\nplugin_directory = \"/a\"";
+    let config = "storage \"consul\" {}\nlistener \"tcp\" { tls_disable = true }\nplugin_auto_download = true";
     std::fs::write(folder.path().join("old.hcl"), config).expect("a file");
     let (code, report, errors) = run(&["-dry-run", "-output=new.snap", "-config=old.hcl"]);
     assert_eq!(code, Some(0), "{errors}");
     assert_contains_all(&report, &["closed/: it has a seal of its own", "a server does not start with it: old.hcl:1"]);
-    assert_contains_all(&report, &["add service_registration", "has no effect: external plugins do not run"]);
+    assert_contains_all(&report, &["add service_registration", "has no effect: plugins are not downloaded"]);
     assert_contains_all(&run(&[]).2, &["-output=FILE"]);
     assert_contains_all(&run(&["-output=old.hcl"]).2, &["old.hcl exists"]);
     assert_contains_all(&run(&["-dry-run", "-config=missing.hcl"]).2, &["missing.hcl"]);

@@ -143,6 +143,9 @@ pub struct ForeignLogin<'a> {
     /// The data that the old method kept for renewals.
     pub internal_data: &'a Object,
     pub metadata: &'a BTreeMap<String, String>,
+    /// The whole login, as the old server stored it.
+    pub auth: &'a Object,
+    pub issued: UnixTime,
     /// Name of the caller's alias; empty for none.
     pub alias: &'a str,
 }

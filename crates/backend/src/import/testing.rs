@@ -106,7 +106,14 @@ impl Example {
     /// Imports the login of a token, and returns the data for its renewals.
     pub fn import_login(&self, backend: &dyn Backend, internal: &Value, metadata: &Value) -> BTreeMap<String, String> {
         let (internal_data, metadata) = (&to_object(internal), &serde_json::from_value(metadata.clone()).unwrap());
-        let login = ForeignLogin { path: "login", internal_data, metadata, alias: "" };
+        let login = ForeignLogin {
+            path: "login",
+            auth: &Object::default(),
+            issued: UnixTime(0),
+            internal_data,
+            metadata,
+            alias: "",
+        };
         self.run(|import| backend.describe().importer.unwrap().import_login(import, &login)).0.unwrap()
     }
 

@@ -66,6 +66,12 @@ impl<F: Copy> OperationHandler<F> {
         self
     }
 
+    /// Gives the function the fields that the row does not declare, because a plugin defines them.
+    pub const fn taking_other_fields(mut self) -> Self {
+        self.verb.takes_other_fields = true;
+        self
+    }
+
     /// Sets the fields of the answer's `data`. The name `*` stands for any field.
     pub const fn with_response_fields(mut self, answer: &'static [Field]) -> OperationHandler<F> {
         self.verb.answer = answer;

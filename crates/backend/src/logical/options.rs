@@ -64,7 +64,9 @@ pub(super) fn check(row: EndpointContract, request: &Request) -> Result<()> {
         let field = row.field(name);
         let is_obeyed = match name.as_str() {
             READ_PARAMETER => operation == Operation::Read || operation.lists(),
-            "version" | "versions" | "scope" if operation == Operation::Delete => false,
+            "version" | "versions" | "scope" if operation == Operation::Delete => {
+                field.is_some_and(|field| field.selects_deletion)
+            }
             // Objects that clients read and write back have such fields, and KV version 1 only warns of `version`.
             "version" | "versions" | "scope" if field.is_none() && !is_misplaced(name) => continue,
             "version" | "versions" | "scope" if field.is_some() && writes => continue,

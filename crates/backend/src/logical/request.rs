@@ -17,6 +17,9 @@ use super::Upload;
 use super::namespace::ResolvedNamespace;
 use super::route::Field;
 
+/// The place of [`Request::other_fields`] in the data.
+pub(crate) const OTHER_FIELDS: &str = "*";
+
 /// The operation of a request. The engine decides whether a write creates or updates, by checking whether the data
 /// exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
@@ -143,6 +146,11 @@ impl Request {
     pub fn field(&self, name: &str) -> Option<&Value> {
         super::contract::report_undeclared_field(self, name);
         self.data.get(name)
+    }
+
+    /// Returns the fields that the row does not declare, if its operation takes them.
+    pub fn other_fields(&self) -> impl Iterator<Item = (&String, &Value)> {
+        self.data.get(OTHER_FIELDS).and_then(Value::as_object).into_iter().flatten()
     }
 
     fn default_of(&self, name: &str) -> Option<&'static str> {

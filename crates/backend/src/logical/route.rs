@@ -68,6 +68,8 @@ pub struct OperationSpec {
     pub replaces: bool,
     /// Whether a secret engine or auth method refuses a field that its row does not declare, instead of ignoring it.
     pub refuses_unknown_fields: bool,
+    /// Whether the function gets such fields by [`Request::other_fields`].
+    pub takes_other_fields: bool,
 }
 
 /// How the requests and answers of an operation are audited.
@@ -168,6 +170,8 @@ pub struct Field {
     pub takes_any_case: bool,
     /// Whether upper and lower case are the same in the parameter of the path that has this name.
     pub ignores_case: bool,
+    /// Whether a delete obeys the option.
+    pub selects_deletion: bool,
     /// See [`Field::trimmed`].
     pub is_trimmed: bool,
     /// Whether the field carries the user's data, so that the limit of its kind does not apply.
@@ -275,6 +279,7 @@ impl OperationSpec {
             item_path: None,
             replaces: false,
             refuses_unknown_fields: false,
+            takes_other_fields: false,
         }
     }
 }
@@ -294,6 +299,7 @@ impl Field {
             takes_any_case: false,
             is_checked_by_function: false,
             ignores_case: false,
+            selects_deletion: false,
             is_trimmed: false,
             user_data: false,
             unsupported: None,
@@ -353,6 +359,12 @@ impl Field {
     /// that a file leaves around it: otherwise a revocation would find nothing, and succeed. In a path, such space is refused.
     pub const fn trimmed(mut self) -> Field {
         self.is_trimmed = true;
+        self
+    }
+
+    /// Marks a `version` that chooses what a delete removes. Other deletes refuse that option.
+    pub const fn selects_deletion(mut self) -> Field {
+        self.selects_deletion = true;
         self
     }
 

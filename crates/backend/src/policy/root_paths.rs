@@ -32,6 +32,7 @@ const PROTECTED: &[&str] = &[
     "sys/leases/revoke-force/*",
     "sys/leases/revoke-prefix/*",
     "sys/plugins/catalog/*",
+    "sys/plugins/pins/*",
     "sys/raw",
     "sys/raw/*",
     "sys/remount",

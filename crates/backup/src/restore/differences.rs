@@ -86,6 +86,7 @@ impl Comparison {
             let (mount, key) = (self.mounts.get(uuid)?, &String::from_utf8_lossy(rest));
             let of_core = if mount.kind == "identity" { IDENTITY } else { Description::PLAIN };
             let backend = self.catalog.find(&mount.kind, mount.class == MountClass::Auth, &mount.options);
+            let backend = backend.filter(|_| mount.plugin.is_none());
             let record = StoredRecord { mount: &mount.path, key, plain: &plain, role_names: &self.roles };
             Some(Objects::of_mount(&backend.map_or(of_core, |backend| backend.describe()), &record))
         };
@@ -95,9 +96,13 @@ impl Comparison {
         Ok(())
     }
 
-    /// Returns whether a program has added the backend of this mount.
+    /// Returns whether a program or a plugin has added the backend of this mount.
     fn is_custom(&self, mount: &Mount) -> bool {
-        self.catalog.get(&mount.kind, mount.class == MountClass::Auth).is_some_and(|it| it.origin == Origin::Custom)
+        mount.plugin.is_some()
+            || self
+                .catalog
+                .get(&mount.kind, mount.class == MountClass::Auth)
+                .is_some_and(|it| it.origin == Origin::Custom)
     }
 
     /// Notes the paths of mounts and namespaces, and the names of roles.

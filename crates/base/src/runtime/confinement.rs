@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 
 use super::disk::{DirEntry, DiskSource, FileLock, FileOptions, FileSource, LogFileOptions};
 use super::net::{DatagramSocket, Interface, NetworkSource, SocketFile};
-use super::{Disk, Listener, Network, Runtime, Stream};
+use super::{Disk, Listener, Network, Programs, Runtime, Stream};
 
 type IoFuture<T> = BoxFuture<'static, io::Result<T>>;
 
@@ -21,7 +21,7 @@ impl Runtime {
         let net =
             Network(Arc::new(ConfinedNetwork(self.net.clone())), Some(Arc::clone(&self.net.0)), self.net.2.clone());
         let disk = Disk::new(ConfinedDisk { disk: self.disk.clone(), directory: directory.to_path_buf() });
-        Runtime { net, disk, ..self.clone() }
+        Runtime { net, disk, programs: Programs::default(), ..self.clone() }
     }
 
     pub fn is_rehearsal(&self) -> bool {

@@ -1,4 +1,4 @@
-//! All access to time, network, disk, random numbers and threads for blocking work.
+//! All access to time, network, disk, random numbers, other programs and threads for blocking work.
 //!
 //! [`Runtime`] is a plain value that is cloned into all code that needs it. [`Runtime::real`] is for production; the
 //! simulator builds one from its own parts. No code outside this module opens a socket or a file, reads a clock or
@@ -21,6 +21,7 @@ pub mod meter;
 pub mod net;
 pub mod offload;
 pub mod path_advice;
+pub mod programs;
 pub mod raft_rt;
 pub mod real;
 pub mod record_memory;
@@ -36,6 +37,7 @@ pub use future::box_in_place;
 pub use lock::TaskLock;
 pub use net::{Listener, Network, Stream};
 pub use offload::{Offload, Pool};
+pub use programs::Programs;
 pub use trace::Trace;
 
 use crate::limits::Limits;
@@ -50,6 +52,7 @@ pub struct Runtime {
     pub entropy: Entropy,
     /// Bounded thread pools for blocking work.
     pub offload: Offload,
+    pub programs: Programs,
     /// Receives the events of a simulation's trace. Production has none.
     pub trace: Trace,
     /// Pages, batches, caches and retries. Simulations draw them.

@@ -17,7 +17,7 @@ use super::dial::connect_to_any;
 use super::disk::{DirEntry, DiskSource, FileOptions, FileSource};
 use super::net::{NetworkSource, SocketFile};
 use super::shares::{SemaphoreTable, Share, ShareTable, TenantId};
-use super::{Disk, Listener, Network, Runtime, Stream, answer_memory};
+use super::{Disk, Listener, Network, Programs, Runtime, Stream, answer_memory};
 use crate::{cidr, limits};
 
 type IoFuture<T> = BoxFuture<'static, io::Result<T>>;
@@ -98,6 +98,7 @@ impl Sandbox {
             net: Network(restrict(&host.net.0), host.net.1.as_ref().map(restrict), Some(Arc::new(origin))),
             disk: Disk::new(ReadOnlyDisk(rules.access.files.then(|| host.disk.clone()))),
             offload: host.offload.for_tenant(rules.tenant),
+            programs: Programs::default(),
             ..host.clone()
         };
         let allowed = environment.iter().filter(|(name, _)| rules.access.allows_variable(name));

@@ -192,6 +192,7 @@ const LOG_NAMES: &[(&str, &str)] = &[
     ("holdfast_backup::receive", "core::snapshots::restore"),
     ("holdfast_backup::restore", "core::restore"),
     ("holdfast_events", "core::events"),
+    ("holdfast_plugins", "core::plugins"),
     ("holdfast_reports", "core::reports"),
     ("holdfast_config", "config"),
     ("holdfast_config::template", "template"),

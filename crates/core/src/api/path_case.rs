@@ -13,7 +13,7 @@ use holdfast_raft::barrier::BarrierTxn;
 pub(crate) fn find_contract(core: &Core, path: &str, mount: &Mount, rest: &str) -> Option<EndpointContract> {
     match core.rows.find(path) {
         Some(found) => found.contract(),
-        None => Some(core.mounts.backend(mount)?.find(rest)?.contract()),
+        None => Some(core.mounts.find_row(mount, rest)?.contract()),
     }
 }
 

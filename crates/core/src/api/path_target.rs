@@ -4,6 +4,7 @@ use crate::Core;
 use crate::api::endpoint::AnonymousAccess;
 use crate::api::{BuiltinEndpoint, identity, path_case, snapshot_rows, token};
 use crate::request::authorize::{Caller, RouteMatch, mount_aliases, mount_type};
+use crate::request::plugin::PluginCall;
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::route::{AccessRule, Field, OperationSpec};
 use holdfast_backend::logical::{Operation, Request, Result};
@@ -31,7 +32,7 @@ impl PathTarget {
         let builtin = core.rows.find(path);
         let (mut row, mut contract, mut caseless) = (None, None, Vec::new());
         if let Some(RouteMatch { mount, rest, .. }) = &routed {
-            row = core.mounts.backend(mount).filter(|_| builtin.is_none()).and_then(|backend| backend.find(rest));
+            row = core.mounts.find_row(mount, rest).filter(|_| builtin.is_none());
             contract = path_case::find_contract(core, path, mount, rest);
             caseless = path_case::caseless_segments(&core.mounts, txn, contract, mount, rest).await?;
         }
@@ -105,6 +106,10 @@ pub(crate) async fn object_exists(
     match (builtin, row) {
         (Some(BuiltinEndpoint::Token(Some(endpoint))), _) => token::role_exists(endpoint, txn, rest).await,
         (Some(BuiltinEndpoint::Identity(_)), _) => identity::oidc::object_exists(txn, mount, rest).await,
+        (None, Some(_)) if mount.plugin.is_some() => {
+            let call = PluginCall { request, mount, path: rest, operation: Operation::Create, caller: Some(caller) };
+            Box::pin(core.plugin_instance(mount)).await?.exists(call).await
+        }
         (None, Some(row)) => {
             let kept = core.mounts.mount_cache(mount);
             let mut view = core.view_for_caller(txn, mount, Some(caller)).await?;

@@ -45,7 +45,7 @@ pub(super) async fn time_pauses(core: &Core, term: u64) {
 }
 
 /// Returns whether a password or a key that is due by its schedule may be replaced.
-pub(crate) async fn admits_rotation(core: &Core) -> Result<bool> {
+pub async fn admits_rotation(core: &Core) -> Result<bool> {
     Ok(core.node.restore_pause().await?.is_none())
 }
 

@@ -7,7 +7,7 @@ pub(crate) mod backlog;
 mod bounded_counts;
 mod child_tokens;
 mod children;
-pub(crate) mod gate;
+pub mod gate;
 pub mod gauges;
 pub mod key_rotation;
 pub(crate) mod leases;

@@ -113,6 +113,7 @@ fn mount_info<'a>(mount: &'a Mount, path: &str) -> MountInfo<'a> {
         kind: &mount.kind,
         accessor: &mount.accessor,
         class: if mount.class == MountClass::Auth { "auth" } else { "secret" },
+        plugin: mount.plugin.as_ref().map(|plugin| (&*plugin.running.version, &*plugin.running.sha256)),
         plain_request_keys: match path.trim_end_matches('/') {
             "sys/kv/search" => SEARCH_PATH.as_slice(),
             _ => names("audit_non_hmac_request_keys"),

@@ -54,6 +54,8 @@ pub(crate) enum NextStep {
     QueryExternal(Arc<Mount>, Value),
     /// Commit the transaction with the intent, and carry out the external change.
     ChangeExternal(ExternalIntent),
+    /// Send the request to the plugin of its mount.
+    CallPlugin,
     /// Commit the transaction, and run this request as a new one.
     RunApproved(Box<ApprovedRequest>),
 }
@@ -250,7 +252,7 @@ impl Core {
     }
 
     /// Checks the caller and the mount again: a caller that has lost its token or its permission must not get a secret.
-    async fn reauthorize(
+    pub(super) async fn reauthorize(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
@@ -282,7 +284,7 @@ impl Core {
         let (operation, acl) = (before.operation, Arc::clone(&before.acl));
         if let Some(caller) = &caller {
             let asked = AclRequest { operation, path: &request.path, data: &request.data, wrap_ttl: request.wrap_ttl };
-            let row = self.mounts.backend(&mount).and_then(|backend| backend.find(&rest));
+            let row = self.mounts.find_row(&mount, &rest);
             self.access
                 .recheck_policies(
                     unsealed,

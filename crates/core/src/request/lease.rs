@@ -8,6 +8,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::Core;
 use crate::request::authorize::AuthorizedRequest;
+use crate::request::lease_counts::LeaseRequest;
 use holdfast_backend::NewLease;
 use holdfast_backend::lease::StoredSecret;
 use holdfast_backend::logical;
@@ -21,6 +22,7 @@ use holdfast_base::runtime::failpoint::mark;
 use holdfast_node::lease::locks::LeaseLocks;
 use holdfast_node::lease::{self, Lease, store};
 use holdfast_node::mounts::engine_memory::run_with_timeout;
+use holdfast_node::mounts::table::Mount;
 use holdfast_node::mounts::view::MountView;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
@@ -56,6 +58,26 @@ impl LeaseState {
 }
 
 impl Core {
+    /// Refuses a new lease that an unfinished revocation would end at once, or that exceeds a limit for the number of
+    /// leases. Root tokens are exempt from the limit, so that they can fix the problem.
+    pub(crate) async fn check_new_lease(
+        &self,
+        unsealed: &UnsealedKeys,
+        request: &Request,
+        authorized: &AuthorizedRequest,
+    ) -> Result<()> {
+        let revoked = self.access.revoked_prefixes(unsealed).await?;
+        if revoked.covers(authorized.namespace.id(), &request.path, self.lease_time()) {
+            return Err(Error::Unavailable("the leases of this path are being revoked: try again".into()));
+        }
+        if authorized.caller.as_ref().is_some_and(|caller| caller.entry.is_root()) {
+            return Ok(());
+        }
+        let given =
+            LeaseRequest { path: &request.path, mount: &authorized.mount, role: None, counts: true, wraps: false };
+        self.limits.enforce_lease_counts(unsealed, given).await
+    }
+
     /// Adds a lease to the response, in the transaction of the request. The lease ends with the calling token at the
     /// latest.
     pub(crate) async fn create_lease(
@@ -68,10 +90,7 @@ impl Core {
         new: NewLease,
     ) -> Result<Response> {
         let (mount, now) = (&authorized.mount, self.lease_time());
-        let secret = serde_json::to_vec(&new.secret).map_err(|error| Error::Internal(error.to_string()))?;
-        if secret.len() > limits::LEASE_SECRET_BYTES {
-            return Err(Error::Internal("the engine's data for this lease is too large".into()));
-        }
+        let secret = encode_secret(mount, &new.secret)?;
         let bounds = self.mounts.lease_bounds_in_tenant(unsealed, mount).await?;
         let bounds = TtlBounds { max: ttl::min_nonzero(new.max_ttl, bounds.max), ..bounds };
         let (mut life, warning) = bounds.grant(&TtlRequest { ttl: new.ttl, ..TtlRequest::default() });
@@ -193,7 +212,15 @@ impl Core {
         let (backend, kept, mut reads) = self.mounts.open_external_work(unsealed, &mount).await?;
         let mut view = MountView::new(&mut reads, mount.namespace, &mount.uuid);
         let name = holdfast_node::lease::role_name(id);
-        let present = backend.leases().limits(name, &mut view).await?;
+        let secret: Value = serde_json::from_slice(&old.secret).map_err(|error| Error::Internal(error.to_string()))?;
+        let (present, renewed_secret, response) = match mount.plugin {
+            None => (backend.leases().limits(name, &mut view).await?, old.secret.clone(), Response::empty()),
+            Some(_) => {
+                let renewal =
+                    Box::pin(self.plugin_instance(&mount)).await?.renew(&secret, old.issued, increment).await?;
+                (renewal.limits, encode_secret(&mount, &renewal.secret)?, renewal.response)
+            }
+        };
         let longest = ttl::min_nonzero(old.max_ttl, self.mounts.lease_bounds_in_tenant(unsealed, &mount).await?.max);
         let longest = ttl::min_nonzero(present.max_ttl, longest);
         let asked = if increment.is_zero() { ttl::min_nonzero(present.ttl, old.ttl) } else { increment };
@@ -203,14 +230,26 @@ impl Core {
             return Err(Error::invalid("past the max TTL, cannot renew"));
         }
         let until = now.plus(life);
-        let secret: Value = serde_json::from_slice(&old.secret).map_err(|error| Error::Internal(error.to_string()))?;
         let stored = StoredSecret { secret: &secret, name };
         let renew = backend.leases().renew(stored, until, self.mounts.external_context(&mount, &mut view, &kept));
         run_with_timeout(&mount, kept.answer_memory().scope(renew)).await?;
         holdfast_base::runtime::delay::hold_point("lease-renewal").await;
-        store::update(&mut txn, id, &old, &Lease { renewed: Some(now), expires: until, ..old.clone() });
+        store::update(
+            &mut txn,
+            id,
+            &old,
+            &Lease { renewed: Some(now), expires: until, secret: renewed_secret, ..old.clone() },
+        );
         self.state.commit(txn).await?;
         let shown = logical::Lease { id: id.to_string(), duration: life, renewable: old.renewable };
-        Ok(Response { lease: Some(shown), warnings: warning.into_iter().collect(), ..Response::default() })
+        Ok(warning.into_iter().fold(Response { lease: Some(shown), ..response }, Response::warn))
+    }
+}
+
+fn encode_secret(mount: &Mount, secret: &Value) -> Result<Vec<u8>> {
+    let most = if mount.plugin.is_some() { limits::PLUGIN_LEASE_BYTES } else { limits::LEASE_SECRET_BYTES };
+    match secret.to_string().into_bytes() {
+        encoded if encoded.len() > most => Err(Error::Internal(format!("the data of a lease exceeds {most} bytes"))),
+        encoded => Ok(encoded),
     }
 }

@@ -188,6 +188,7 @@ impl Core {
             token: mut params,
             mut remembered,
             mut warnings,
+            refuses_renewal,
         } = login;
         // A strict binding replaces the networks by the client's address, so that address must lie within them.
         let is_transferable = !params.strictly_bind_ip && self.mounts.describe(mount).allows_login_for_other_hosts;
@@ -229,7 +230,7 @@ impl Core {
             explicit_max_ttl: explicit_max,
             period: if batch { Duration::ZERO } else { period },
             num_uses: params.num_uses,
-            renewable: !batch,
+            renewable: !batch && !refuses_renewal,
             namespace: txn.namespace().number(),
             bound_cidrs: params.bound_cidrs,
             batch,

@@ -31,6 +31,7 @@ pub(crate) mod namespaces;
 pub(crate) mod openapi_budget;
 pub(crate) mod operation_token;
 pub mod pipeline;
+pub mod plugin;
 pub(crate) mod policies;
 pub mod rate_limits;
 pub(crate) mod record_sizes;

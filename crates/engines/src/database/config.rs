@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::routes::VERIFY;
-use super::sessions::{self, Protocol};
-use super::{Question, mongodb, mysql, mysql_users, postgres_url, statements};
+use super::sessions::{self, DatabaseKind, Protocol};
+use super::{Question, mongodb, mysql, mysql_users, plugin, postgres_url, redis, statements};
 use crate::template::REPEATED_NAMES;
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::plugin::PLUGINS_VERSION;
 pub(super) use holdfast_backend::rotation::root_password::{RootPassword, root_password_key};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, deleted_settings, json, passwords};
 use holdfast_base::duration;
@@ -62,6 +63,9 @@ pub(super) struct Connection {
     /// The servers before their first change. Imported leases and those from before 0.6.0 were created there.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub first_servers: String,
+    /// Set if an external plugin has the name `kind`. `other` then has all its settings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plugin_version: Option<String>,
 }
 
 /// The servers that a connection string names.
@@ -90,7 +94,18 @@ pub(super) struct Verification {
 }
 
 impl Verification {
-    pub async fn run(mut self, outside: ExternalContext<'_>) -> Result<()> {
+    /// Returns the settings that a plugin has got, and those that it wants stored.
+    pub async fn run(self, mut outside: ExternalContext<'_>) -> Result<Value> {
+        let ConnectionLogin { connection, root, .. } = &self.login;
+        if connection.plugin_version.is_none() {
+            return self.log_in(outside).await.map(|()| Value::Null);
+        }
+        let opened = plugin::open(&mut outside, connection, &root.password, !connection.is_unverified).await;
+        let failed = |error| Error::invalid(format!("error creating database object: {error}"));
+        Ok(json!([connection.other, opened.map_err(failed)?.details()]))
+    }
+
+    async fn log_in(mut self, outside: ExternalContext<'_>) -> Result<()> {
         let verdict = sessions::verify_connection(outside.runtime, &self.login, self.is_new_user).await;
         if verdict.is_ok() || !self.keeps_password {
             return verdict;
@@ -126,7 +141,11 @@ pub(super) async fn load_for_revocation(txn: &mut dyn MountTxn, name: &str) -> R
             // The account may live on under another name, which has rotated its password.
             for other in txn.list(CONFIGS, "", holdfast_base::limits::LIST_PAGE).await? {
                 let ConnectionLogin { connection, root, .. } = load(txn, &other).await?;
-                if (&connection.url, &connection.username) == (&deleted.connection.url, &deleted.connection.username) {
+                let is_same_place = connection.plugin_version.is_none() || connection.other == deleted.connection.other;
+                if is_same_place
+                    && (&connection.url, &connection.username)
+                        == (&deleted.connection.url, &deleted.connection.username)
+                {
                     deleted.root = root;
                 }
             }
@@ -137,8 +156,18 @@ pub(super) async fn load_for_revocation(txn: &mut dyn MountTxn, name: &str) -> R
 }
 
 impl Connection {
+    pub fn database_kind(&self) -> Result<&'static DatabaseKind> {
+        let kind = if self.plugin_version.is_some() { Some(&plugin::KIND) } else { sessions::find_kind(&self.kind) };
+        kind.ok_or_else(|| Error::field("plugin_name", &format!("unknown plugin {:?}", self.kind)))
+    }
+
+    /// Returns whether `username` and the password are settings of their own, and no part of a connection string.
+    pub fn has_separate_login(&self) -> bool {
+        self.database_kind().is_ok_and(|kind| matches!(kind.protocol, Protocol::Redis | Protocol::Plugin))
+    }
+
     fn parse_servers(&self) -> Option<Servers> {
-        match sessions::find_kind(&self.kind).ok()?.protocol {
+        match self.database_kind().ok()?.protocol {
             Protocol::Postgres => postgres_url::parse(&self.url).ok().map(|target| Servers {
                 addresses: target.hosts.iter().map(|(host, port)| format!("{host}:{port}")).collect(),
                 names_tls: target.names_mode,
@@ -147,6 +176,8 @@ impl Connection {
             Protocol::Mongodb => mongodb::url::MongoUrl::parse(&self.url)
                 .ok()
                 .map(|url| Servers { addresses: url.hosts, names_tls: url.has_tls.is_some() }),
+            Protocol::Redis => Some(redis::servers(self)),
+            Protocol::Plugin => None,
         }
     }
 
@@ -185,7 +216,8 @@ impl Connection {
         let in_pairs = url.split([' ', '?', '&']).find_map(|pair| pair.strip_prefix("user="));
         let in_pairs = in_pairs.filter(|_| url.contains("password=")).map(|user| user.trim_matches('\''));
         // In MySQL, the same name at another host is another user.
-        if in_pairs.or(in_address) != Some(username) || mysql_users::has_specific_hosts(rotation) {
+        let own = if self.has_separate_login() { Some(self.username.as_str()) } else { in_pairs.or(in_address) };
+        if own != Some(username) || mysql_users::has_specific_hosts(rotation) {
             return Ok(());
         }
         Err(Error::field("username", "the connection logs in as this user, and would lose its access: use rotate-root"))
@@ -232,17 +264,18 @@ impl Connection {
     /// Returns a message if the connection string has restrictions that this server cannot keep. Writes refuse them, but
     /// earlier releases stored them.
     pub fn unsupported_options_message(&self) -> Option<String> {
-        let keys = match sessions::find_kind(&self.kind).ok()?.protocol {
+        let keys = match self.database_kind().ok()?.protocol {
             Protocol::Postgres => postgres_url::parse(&self.url).ok()?.unsupported.join(", "),
             Protocol::Mysql => mysql::unsupported_parameters(&self.url).join(", "),
             Protocol::Mongodb => mongodb::url::MongoUrl::parse(&self.url).ok()?.unsupported.join(", "),
+            Protocol::Redis | Protocol::Plugin => return None,
         };
         (!keys.is_empty()).then(|| format!("these parameters are not supported, remove them: {keys}"))
     }
 
     /// Returns whether the connection string contains `{{password}}`, which a rotation needs.
     pub fn has_password_placeholder(&self) -> bool {
-        self.url.contains("{{password}}")
+        self.url.contains("{{password}}") || self.has_separate_login()
     }
 }
 
@@ -250,27 +283,11 @@ pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
     let found: Connection = json::get(call.txn, &connection_key(name)).await?.ok_or(Error::Absent)?;
     let warnings =
         found.unsupported_options_message().map(|message| format!("connection_url: {message}")).into_iter().collect();
-    let mut details = found.other;
-    details.insert("connection_url".into(), json!(statements::redact_url(&found.url)));
-    let texts = [
-        ("username", found.username),
-        ("tls_ca", found.tls_ca),
-        ("tls_certificate", found.tls_certificate),
-        ("tls_server_name", found.tls_server_name),
-        ("username_template", found.username_template),
-    ];
-    // A certificate may have its private key in the same text.
-    let shown = texts.into_iter().filter(|(_, text)| !text.is_empty() && !text.contains("PRIVATE KEY"));
-    details.extend(shown.map(|(field, text)| (field.into(), json!(text))));
-    if found.tls_skip_verify {
-        details.insert("tls_skip_verify".into(), json!(true));
-    }
-    if found.hashes_passwords {
-        details.insert(AUTHENTICATION.into(), json!(HASHED));
-    }
+    let details =
+        if found.plugin_version.is_some() { plugin::shown_details(&found) } else { shown_details(found.clone()) };
     let response = Response::data(json!({
         "plugin_name": found.kind,
-        "plugin_version": "",
+        "plugin_version": found.plugin_version.unwrap_or_default(),
         "allowed_roles": found.allowed_roles,
         "connection_details": details,
         "password_policy": found.password_policy,
@@ -278,6 +295,30 @@ pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
         "verify_connection": !found.is_unverified,
     }));
     Ok(Response { warnings, ..response })
+}
+
+fn shown_details(connection: Connection) -> Map<String, Value> {
+    let is_redis = connection.has_separate_login();
+    let mut details = connection.other;
+    details.retain(|_, value| !value.as_str().is_some_and(|text| text.contains("PRIVATE KEY")));
+    let texts = [
+        ("connection_url", if is_redis { String::new() } else { statements::redact_url(&connection.url) }),
+        ("username", connection.username),
+        ("tls_ca", if details.contains_key("ca_cert") { String::new() } else { connection.tls_ca }),
+        ("tls_certificate", connection.tls_certificate),
+        ("tls_server_name", connection.tls_server_name),
+        ("username_template", connection.username_template),
+    ];
+    // A certificate may have its private key in the same text.
+    let shown = texts.into_iter().filter(|(_, text)| !text.is_empty() && !text.contains("PRIVATE KEY"));
+    details.extend(shown.map(|(field, text)| (field.into(), json!(text))));
+    if connection.tls_skip_verify && !details.contains_key("insecure_tls") {
+        details.insert("tls_skip_verify".into(), json!(true));
+    }
+    if connection.hashes_passwords {
+        details.insert(AUTHENTICATION.into(), json!(HASHED));
+    }
+    details
 }
 
 /// Deletes a connection. Its users stay until their leases end.
@@ -324,10 +365,13 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     let servers_before = before.servers();
     let user_before = (before.url.clone(), before.username.clone());
     let mut root: RootPassword = json::get(call.txn, &root_password_key(name)).await?.unwrap_or_default();
-    let kind = statements::required_text(request, "plugin_name", &before.kind)?;
-    let kind = sessions::find_kind(&kind)?;
+    let plugin_name = statements::required_text(request, "plugin_name", &before.kind)?;
+    let was_plugin = before.plugin_version.clone().filter(|_| before.kind == plugin_name);
+    let kind = sessions::find_kind(&plugin_name).filter(|_| was_plugin.is_none()).unwrap_or(&plugin::KIND);
+    let given_version = request.text("plugin_version")?;
     let or = |field: &str, before: String| Ok::<_, Error>(request.text(field)?.unwrap_or(before));
-    let mut other = before.other;
+    // The settings of a plugin may be secrets that another kind would show.
+    let mut other = if before.plugin_version == was_plugin { before.other } else { Map::new() };
     for field in SHOWN_ONLY {
         if let Some(value) = request.data.get(*field) {
             other.insert((*field).to_string(), value.clone());
@@ -347,8 +391,11 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         other.insert(mongodb::WRITE_CONCERN.to_string(), text.into());
     }
     let mut connection = Connection {
-        kind: kind.name.to_string(),
-        url: statements::required_text(request, "connection_url", &before.url)?,
+        kind: plugin_name,
+        url: match kind.protocol {
+            Protocol::Redis | Protocol::Plugin => String::new(),
+            _ => statements::required_text(request, "connection_url", &before.url)?,
+        },
         username: or("username", before.username)?,
         allowed_roles: request.list("allowed_roles")?.unwrap_or(before.allowed_roles),
         root_rotation: statements::parse_statements(request, "root_rotation_statements")?
@@ -367,7 +414,21 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         is_unverified: request.flag(VERIFY.name)?.map_or(before.is_unverified, |verifies| !verifies),
         defaults_to_tls: before.defaults_to_tls,
         first_servers: before.first_servers,
+        plugin_version: (kind.protocol == Protocol::Plugin)
+            .then(|| given_version.clone().or(was_plugin).unwrap_or_default()),
     };
+    match kind.protocol {
+        Protocol::Plugin => {
+            call.txn.need_version(PLUGINS_VERSION);
+            plugin::apply_fields(&mut connection, request);
+        }
+        Protocol::Redis => {
+            call.txn.need_version(redis::VERSION);
+            redis::apply_fields(&mut connection, request)?;
+        }
+        _ => {}
+    }
+    let is_plugin = connection.plugin_version.is_some();
     let has_moved = !connection.reaches(&servers_before);
     if has_moved && connection.first_servers.is_empty() {
         connection.first_servers = servers_before;
@@ -383,29 +444,43 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         mongodb::write_concern(&connection)?;
     }
     // Check the template and the password policy now, not when a client requests credentials.
-    let repeats_names = statements::repeats_usernames(kind, &connection.username_template, call.entropy, call.now)?;
+    let repeats_names =
+        !is_plugin && statements::repeats_usernames(kind, &connection.username_template, call.entropy, call.now)?;
     passwords::generate_offloaded(call.txn, &connection.password_policy, call.entropy, call.offload).await?;
     let new_password = request.text("password")?;
     let keeps_password = new_password.is_none();
     if let Some(password) = new_password {
         root = root.replaced_by(password, connection.url == before.url);
     }
-    let opening = ConnectionLogin { name: name.to_string(), connection, root };
-    if !opening.connection.is_unverified && call.told.is_none() {
+    let mut opening = ConnectionLogin { name: name.to_string(), connection, root };
+    let is_outdated =
+        |told: &Value| is_plugin && !told.is_null() && told[0].as_object() != Some(&opening.connection.other);
+    if (is_plugin || !opening.connection.is_unverified) && call.told.is_none_or(is_outdated) {
         let verification = Verification { login: opening, keeps_password, is_new_user };
         return Ok(Effect::Ask(json!(Question::Verify(Box::new(verification)))));
+    }
+    if let Some(mut details) = call.told.and_then(|told| told[1].as_object().cloned()).filter(|_| is_plugin) {
+        details.retain(|name, _| name != "username" && name != "password");
+        opening.connection.other = details;
     }
     call.txn.delete(&deleted_settings::storage_key(&connection_key(name)));
     json::put(call.txn, &connection_key(name), &opening.connection);
     json::put(call.txn, &root_password_key(name), &opening.root);
     let has_password = statements::redact_url(&opening.connection.url) != opening.connection.url;
-    let warnings =
-        [has_password.then_some(PASSWORD_IN_URL), repeats_names.then_some(REPEATED_NAMES), has_moved.then_some(MOVED)];
+    let ignores_version = !is_plugin && given_version.is_some_and(|version| !version.is_empty());
+    let warnings = [
+        ignores_version.then_some(ONE_VERSION),
+        has_password.then_some(PASSWORD_IN_URL),
+        repeats_names.then_some(REPEATED_NAMES),
+        has_moved.then_some(MOVED),
+    ];
     Ok(warnings.into_iter().flatten().fold(Response::empty(), Response::warn).into())
 }
 
 const PASSWORD_IN_URL: &str = "connection_url contains a password, which cannot be rotated: replace it by \
                                {{password}}, and put it into the field password";
+
+const ONE_VERSION: &str = "plugin_version has no effect: a built-in plugin has only one version";
 
 const MOVED: &str =
     "connection_url names other servers: existing leases end there, and no longer at the former servers";

@@ -10,8 +10,9 @@ use super::config::{self, Connection, RootPassword};
 use super::leased_user::{GRACE, LeasedUser};
 use super::role::{self, Role, StaticPassword, StaticRole};
 use super::sessions::{self, Command, DatabaseError, DatabaseKind};
-use super::{mongodb, mysql, mysql_users, statements};
+use super::{mongodb, mysql, mysql_users, plugin, redis, statements};
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::plugin::UserChange;
 use holdfast_backend::rotation::root_password::{self, RootAccount, RootRotation};
 use holdfast_backend::rotation::static_password::{StaticAccount, StaticRotation};
 use holdfast_backend::rotation::timing::RotationTiming;
@@ -35,6 +36,7 @@ pub(super) enum DatabaseTask {
         max_ttl: Duration,
         until: UnixTime,
     },
+    CreateByPlugin(plugin::NewUser),
     /// Changes the password of a connection's user. The new password is stored already.
     RotateRoot {
         database: String,
@@ -59,10 +61,10 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
     if role.rsa_key_bits.is_some() {
         return Err(Error::invalid(role::RSA_KEY_UNSUPPORTED));
     }
-    if statements::are_blank(&role.creation) {
+    if statements::are_blank(&role.creation) && !connection.has_separate_login() {
         return Err(Error::invalid("the role has no creation_statements"));
     }
-    let (kind, template) = (sessions::find_kind(&connection.kind)?, &connection.username_template);
+    let (kind, template) = (connection.database_kind()?, &connection.username_template);
     if kind.protocol == sessions::Protocol::Mysql
         && statements::are_blank(&role.revocation)
         && mysql_users::has_specific_hosts(&role.creation)
@@ -77,6 +79,17 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
     let display_name = call.caller.map_or("", |caller| caller.display_name.as_str());
     let life = if role.ttl.is_zero() { call.default_lease } else { role.ttl };
     let life = life.min(min_nonzero(role.max_ttl, call.max_lease));
+    let policy = if role.password_policy.is_empty() { &connection.password_policy } else { &role.password_policy };
+    let password = passwords::generate_offloaded(call.txn, policy, call.entropy, call.offload).await?;
+    let until = call.now.plus(life);
+    if kind.protocol == sessions::Protocol::Plugin {
+        let (role_name, display_name, id) = (name.into(), display_name.into(), call.entropy.uuid());
+        let user = plugin::NewUser { role_name, role, display_name, password, ttl: life, until, id };
+        return Ok(Effect::Act(ExternalIntent(to_json(&DatabaseTask::CreateByPlugin(user))?)));
+    }
+    if kind.protocol == sessions::Protocol::Redis {
+        redis::parse_rules(&role.creation)?;
+    }
     let generate_username = |now| statements::generate_username(kind, template, call.entropy, display_name, name, now);
     let (username, is_mysql) = (generate_username(call.now)?, kind.protocol == sessions::Protocol::Mysql);
     // `truncate` can cut the random part off a long name.
@@ -94,9 +107,7 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
         may_define_objects: is_mysql && mysql_users::grants_definitions(&role.creation),
         servers: connection.servers(),
     };
-    let policy = if role.password_policy.is_empty() { connection.password_policy } else { role.password_policy };
-    let password = passwords::generate_offloaded(call.txn, &policy, call.entropy, call.offload).await?;
-    let (creation, max_ttl, until) = (role.creation, role.max_ttl, call.now.plus(life));
+    let (creation, max_ttl) = (role.creation, role.max_ttl);
     Ok(Effect::Act(ExternalIntent(to_json(&DatabaseTask::Create {
         user,
         role: name.to_string(),
@@ -167,7 +178,7 @@ impl DatabaseTask {
             DatabaseTask::Create { user, password, creation, ttl, max_ttl, until, .. } => {
                 let (name, until) = (user.username.clone(), until.plus(GRACE).rfc3339());
                 let connection = config::load(outside.data, &user.database).await?.connection;
-                let kind = sessions::find_kind(&connection.kind)?;
+                let kind = connection.database_kind()?;
                 let escapes = sessions::find_escapes(outside, &user.database, kind, &[&password]).await?;
                 let literal = password_literal(escapes, &connection, &password);
                 let values = [("name", &*name), ("username", &*name), ("password", &*literal), ("expiration", &*until)];
@@ -175,6 +186,8 @@ impl DatabaseTask {
                     let statement = &mongodb::Statement::parse_creation(&creation)?;
                     let command = mongodb::UserCommand::Create { user: &name, password: &password, statement };
                     sessions::run_command(outside, &user.database, Command::Mongodb(command)).await.map(drop)
+                } else if kind.protocol == sessions::Protocol::Redis {
+                    create_at_redis(outside, &user, &password, &redis::parse_rules(&creation)?).await
                 } else {
                     sessions::run_statements(outside, &user.database, |_| {
                         statements::fill_placeholders(&creation, &values)
@@ -192,6 +205,7 @@ impl DatabaseTask {
                 let lease = NewLease { secret: to_json(&user)?, ttl, max_ttl, renewable: true };
                 Ok(ExternalResult { data, lease: Some(lease), ..ExternalResult::default() })
             }
+            DatabaseTask::CreateByPlugin(user) => user.create(outside).await,
             DatabaseTask::RotateRoot { database, rotation } => {
                 root_password::execute::<Connection>(outside, &database, rotation).await
             }
@@ -206,12 +220,28 @@ impl DatabaseTask {
             DatabaseTask::Create { user, role, .. } => {
                 user.with_present_role(&role, outside.data).await?.roll_back(outside).await.map(|()| Vec::new())
             }
+            DatabaseTask::CreateByPlugin(user) => user.roll_back(outside).await.map(|()| Vec::new()),
             DatabaseTask::RotateRoot { database, rotation } => {
                 root_password::resume::<Connection>(outside, &database, rotation.as_ref()).await
             }
             DatabaseTask::RotateStatic(rotation) => rotation.resume::<StaticRole>(outside).await,
         }
     }
+}
+
+/// Redis would add the password to an existing user.
+async fn create_at_redis(
+    outside: &mut ExternalContext<'_>,
+    leased: &LeasedUser,
+    password: &str,
+    rules: &[String],
+) -> Result<(), DatabaseError> {
+    let user = leased.username.as_str();
+    let mut send = async |command| sessions::run_command(outside, &leased.database, Command::Redis(command)).await;
+    if leased.may_be_shared == Some(true) && !send(redis::UserCommand::Find { user }).await?.is_empty() {
+        return Err(DatabaseError::Exists(String::new()));
+    }
+    send(redis::UserCommand::Create { user, password, rules }).await.map(drop)
 }
 
 impl RootAccount for Connection {
@@ -228,7 +258,7 @@ impl RootAccount for Connection {
     }
 
     async fn set_password(&self, outside: &mut ExternalContext<'_>, name: &str, password: &str) -> Result<()> {
-        let is_mysql = sessions::find_kind(&self.kind)?.protocol == sessions::Protocol::Mysql;
+        let is_mysql = self.database_kind()?.protocol == sessions::Protocol::Mysql;
         if is_mysql && statements::are_blank(&self.root_rotation) {
             let own = sessions::run_command(outside, name, Command::Query(mysql_users::OWN_ACCOUNT)).await;
             // Nothing has changed yet.
@@ -245,7 +275,10 @@ impl RootAccount for Connection {
     }
 
     async fn accepts_login(&self, outside: &mut ExternalContext<'_>, password: &str) -> Result<bool> {
-        sessions::accepts_password(outside.runtime, self, password).await
+        match self.plugin_version {
+            Some(_) => plugin::accepts_password(outside, self, password).await,
+            None => sessions::accepts_password(outside.runtime, self, password).await,
+        }
     }
 }
 
@@ -283,9 +316,14 @@ impl StaticAccount for StaticRole {
 /// Returns whether this node can log in as the role's user. The database may admit that user only from other hosts.
 async fn accepts_login(outside: &mut ExternalContext<'_>, role: &StaticRole, password: &str) -> Result<bool> {
     let found: Option<Connection> = json::get(outside.data, &config::connection_key(&role.database)).await?;
-    let found = found.filter(|found| found.has_password_placeholder() && found.url.contains("{{username}}"));
+    let found = found.filter(|found| {
+        found.has_separate_login() || found.has_password_placeholder() && found.url.contains("{{username}}")
+    });
     let Some(mut connection) = found else { return Ok(false) };
     connection.username.clone_from(&role.username);
+    if connection.plugin_version.is_some() {
+        return Ok(plugin::accepts_password(outside, &connection, password).await.is_ok());
+    }
     if connection.kind == mongodb::KIND.name {
         connection = mongodb::for_static_user(connection);
     }
@@ -319,13 +357,25 @@ async fn set_password(
     chosen: PasswordStatements<'_>,
     password: &str,
 ) -> Result<()> {
-    let kind = sessions::find_kind(&connection.kind)?;
+    let kind = connection.database_kind()?;
     let (own, usual) = match chosen {
         PasswordStatements::Own(own) => (own, kind.set_password),
         PasswordStatements::Default(usual) => (&[][..], usual),
     };
-    if kind.protocol == sessions::Protocol::Mongodb {
-        let command = Command::Mongodb(mongodb::UserCommand::SetPassword { user: username, password });
+    let command = match kind.protocol {
+        sessions::Protocol::Plugin => {
+            let sent =
+                plugin::send(outside, database, UserChange::SetPassword { user: username, password, statements: own })
+                    .await;
+            return sent.map(drop).map_err(|failure| redact_error(failure, password));
+        }
+        sessions::Protocol::Mongodb => {
+            Some(Command::Mongodb(mongodb::UserCommand::SetPassword { user: username, password }))
+        }
+        sessions::Protocol::Redis => Some(Command::Redis(redis::UserCommand::SetPassword { user: username, password })),
+        sessions::Protocol::Postgres | sessions::Protocol::Mysql => None,
+    };
+    if let Some(command) = command {
         return sessions::run_fenced(outside, database, command)
             .await
             .map_err(|failure| redact_error(failure, password));
@@ -344,7 +394,7 @@ async fn set_password(
 }
 
 /// Returns the error for a failure of statements with this password. The error goes to the client and into the log.
-fn redact_error(failure: DatabaseError, password: &str) -> Error {
+pub(super) fn redact_error(failure: DatabaseError, password: &str) -> Error {
     let hide = |reason: String| statements::redact_password(password, &reason);
     Error::from(match failure {
         DatabaseError::Refused(reason) => DatabaseError::Refused(hide(reason)),

@@ -12,7 +12,7 @@ use holdfast_backend::import::kinds::{Caveat, Kind, Transfer, named, text};
 use holdfast_backend::import::{
     Draft, ForeignLease, Import, ImportError, ImportResult, Importer, Object, ROOT_ROTATION, STRAY_CONNECTION_DETAILS,
 };
-use holdfast_backend::json;
+use holdfast_backend::{Backend, json};
 use holdfast_base::runtime::UnixTime;
 
 /// The kinds of statements of a role: their stored names, also the older ones, and their names in the API.
@@ -63,7 +63,13 @@ impl Importer for Database {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {
         import.for_each_object("config/", "config/", "connections", |import, name, stored| {
             let stored = import.without_root_rotation(&format!("config/{name}"), stored);
+            let plugin = stored.text("plugin_name")?;
             let draft = draft_connection(import, name, stored)?;
+            if super::sessions::find_kind(&plugin).is_none() {
+                let reason =
+                    format!("it works, and its leases end, only while the database plugin {plugin:?} is registered");
+                import.note_change(&format!("config/{name}"), reason);
+            }
             import.store(draft)
         })?;
         import.for_each_object("role/", "roles/", "roles", |import, name, stored| {
@@ -126,14 +132,22 @@ fn draft_connection(import: &Import<'_>, name: &str, stored: Object) -> ImportRe
         fields = fields.with("max_connection_lifetime", seconds.to_string());
     }
     let password_policy = stored.text("password_policy")?;
-    let settings = (stored.without(&["connection_details", "password_policy", "plugin_version"]))
+    let is_built_in = super::sessions::find_kind(&stored.text("plugin_name")?).is_some();
+    let stored = stored.without(if is_built_in { &["plugin_version"] } else { &[] });
+    let settings = (stored.without(&["connection_details", "password_policy"]))
         .without(&["skip_static_role_import_rotation"])
         .renamed(&[("root_credentials_rotate_statements", "root_rotation_statements")]);
     fields.0.extend(settings.0);
     let (mut draft, key) = (Draft::default(), config::connection_key(name));
+    let (details, row) = (fields.0.clone(), Database.find("config/name").map_or(&[][..], |row| row.fields));
+    // The plugin knows its settings, and this server cannot tell which of them restrict.
+    fields.0.retain(|name, _| is_built_in || row.iter().any(|field| field.name == name));
     import.write_to_draft(&mut draft, &Database, &format!("config/{name}"), fields)?;
     // The endpoint would look for the policy, which is not a record of this mount.
-    let connection = Connection { password_policy, defaults_to_tls: false, ..draft.get_json(&key)? };
+    let mut connection = Connection { password_policy, defaults_to_tls: false, ..draft.get_json(&key)? };
+    if !is_built_in {
+        super::plugin::apply_fields(&mut connection, &Object(details).to_request());
+    }
     json::put(&mut draft, &key, &connection);
     Ok(draft)
 }

@@ -9,9 +9,10 @@ use super::config::{self, Connection};
 use super::mongodb::{self, UserCommand};
 use super::role::{self, Role};
 use super::sessions::{self, Command, DatabaseError, DatabaseKind, Protocol};
-use super::{mysql_users, postgres, statements};
+use super::{mysql_users, plugin, postgres, redis, statements};
 use crate::template::log_kept_user;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::plugin::UserChange;
 use holdfast_backend::{ExternalContext, MountTxn, json};
 use holdfast_base::runtime::UnixTime;
 
@@ -77,9 +78,13 @@ impl LeasedUser {
     /// access anyway, and the error keeps the lease for a later attempt.
     pub async fn revoke(mut self, outside: &mut ExternalContext<'_>) -> Result<()> {
         let connection = config::load_for_revocation(outside.data, &self.database).await?.connection;
+        if connection.plugin_version.is_some() {
+            let change = UserChange::Delete { user: &self.username, statements: &self.revocation };
+            return Ok(plugin::send(outside, &self.database, change).await.map(drop)?);
+        }
         let has_own = !statements::are_blank(&self.revocation);
         let may_stay = self.may_be_shared(&connection, outside)? && !self.has_time_in_name;
-        let protocol = sessions::find_kind(&connection.kind)?.protocol;
+        let protocol = connection.database_kind()?.protocol;
         let created_at = if self.servers.is_empty() { connection.first_servers.clone() } else { self.servers.clone() };
         let has_moved = !connection.reaches(&created_at);
         let must_search = has_moved || protocol == Protocol::Mysql && self.has_unknown_hosts;
@@ -95,11 +100,14 @@ impl LeasedUser {
             Protocol::Postgres => self.revoke_at_postgres(outside, may_stay).await,
             Protocol::Mysql => self.revoke_at_mysql(outside, may_stay).await,
             Protocol::Mongodb => self.revoke_at_mongodb(outside, may_stay).await,
+            Protocol::Redis | Protocol::Plugin => {
+                self.send(outside, Command::Redis(redis::UserCommand::Delete { user: &self.username })).await.map(drop)
+            }
         }?)
     }
 
     fn may_be_shared(&self, connection: &Connection, outside: &ExternalContext<'_>) -> Result<bool> {
-        let (kind, template) = (sessions::find_kind(&connection.kind)?, &connection.username_template);
+        let (kind, template) = (connection.database_kind()?, &connection.username_template);
         let repeats = || statements::repeats_usernames(kind, template, &outside.runtime.entropy, outside.now);
         Ok(self.may_be_shared.unwrap_or_else(|| repeats() == Ok(true)))
     }
@@ -110,6 +118,9 @@ impl LeasedUser {
         let places = match protocol {
             Protocol::Postgres => self.send(outside, Command::Query(&postgres::find_user_query(user))).await?,
             Protocol::Mongodb => self.send(outside, Command::Mongodb(UserCommand::Find { user })).await?,
+            Protocol::Redis | Protocol::Plugin => {
+                self.send(outside, Command::Redis(redis::UserCommand::Find { user })).await?
+            }
             Protocol::Mysql => match self.send(outside, Command::Query(&mysql_users::hosts_query(user))).await {
                 Err(failure) if failure.is_refusal() => self.lock_at_mysql(outside).await?,
                 hosts => {
@@ -298,11 +309,18 @@ impl LeasedUser {
 
     /// Extends the time until which the user may log in.
     pub async fn renew(&self, outside: &mut ExternalContext<'_>, until: UnixTime) -> Result<()> {
-        // As in Vault, MongoDB ignores the role's statements.
-        if config::load(outside.data, &self.database).await?.connection.kind == mongodb::KIND.name {
-            return Ok(());
-        }
-        Ok(self.run_statements(outside, &self.renewal, |kind| kind.renew, &until.plus(GRACE).rfc3339()).await?)
+        let until = until.plus(GRACE);
+        Ok(match config::load(outside.data, &self.database).await?.connection.database_kind()?.protocol {
+            // As in Vault, these ignore the role's statements.
+            Protocol::Mongodb | Protocol::Redis => Ok(()),
+            Protocol::Plugin => {
+                let change = UserChange::Renew { user: &self.username, until, statements: &self.renewal };
+                plugin::send(outside, &self.database, change).await.map(drop)
+            }
+            Protocol::Postgres | Protocol::Mysql => {
+                self.run_statements(outside, &self.renewal, |kind| kind.renew, &until.rfc3339()).await
+            }
+        }?)
     }
 
     async fn send(

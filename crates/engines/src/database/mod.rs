@@ -11,8 +11,10 @@ mod leased_user;
 pub mod mongodb;
 mod mysql;
 mod mysql_users;
+mod plugin;
 mod postgres;
 mod postgres_url;
+pub mod redis;
 mod role;
 mod routes;
 mod sessions;
@@ -77,6 +79,7 @@ impl Backend for Database {
                 ("static-roles/", ObjectKind::Roles, "static-roles/"),
             ],
             unnamed_records: &["locks/", deleted_settings::FOLDER],
+            database_plugins: &sessions::KIND_NAMES,
             importer: Some(&Database),
             migrated_objects: import::KINDS,
             ..Description::PLAIN
@@ -86,7 +89,7 @@ impl Backend for Database {
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(async move {
             match decode(question)? {
-                Question::Verify(verification) => verification.run(outside).await?,
+                Question::Verify(verification) => return verification.run(outside).await,
                 Question::HasOneHost { database, username } => {
                     role::check_one_host(&database, &username, outside).await?
                 }
@@ -110,12 +113,12 @@ impl Accounts for DatabaseUsers {
     }
 
     fn is_convergent(&self, intent: &DatabaseTask) -> bool {
-        !matches!(intent, DatabaseTask::Create { .. })
+        !matches!(intent, DatabaseTask::Create { .. } | DatabaseTask::CreateByPlugin(_))
     }
 
     fn failure_notice(&self, intent: &DatabaseTask) -> Option<&'static str> {
         match intent {
-            DatabaseTask::Create { .. } => None,
+            DatabaseTask::Create { .. } | DatabaseTask::CreateByPlugin(_) => None,
             DatabaseTask::RotateStatic(rotation) if rotation.is_new => {
                 Some("the new role is rolled back if no statement could be sent, and may be completed otherwise")
             }

@@ -228,10 +228,10 @@ pub(super) async fn write_static_role(mut call: Call<'_>, name: &str) -> Result<
     role.timing.apply_rotation_fields(request)?;
     let connection = config::load(call.txn, &role.database).await?.connection;
     connection.check_role_allowed(name)?;
-    statements::safe_username(sessions::find_kind(&connection.kind)?, &role.username, &role.rotation)?;
+    statements::safe_username(connection.database_kind()?, &role.username, &role.rotation)?;
     if role.database != before.database {
         connection.check_other_user(&role.username, &role.rotation)?;
-        let is_mysql = sessions::find_kind(&connection.kind)?.protocol == sessions::Protocol::Mysql;
+        let is_mysql = connection.database_kind()?.protocol == sessions::Protocol::Mysql;
         if is_new && is_mysql && statements::are_blank(&role.rotation) && call.told.is_none() {
             return Ok(Effect::Ask(json!(Question::HasOneHost { database: role.database, username: role.username })));
         }

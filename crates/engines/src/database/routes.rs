@@ -23,6 +23,9 @@ const fn crud_operations(
         delete(about[2], remove),
     ]
 }
+const fn with_plugin_fields([read, write, delete]: [OperationHandler<Serve>; 3]) -> [OperationHandler<Serve>; 3] {
+    [read, write.taking_other_fields(), delete]
+}
 const ROTATE_ROOT: OperationHandler<Serve> = update(
     "Rotates the password with which this server connects to the database.",
     serve!(creds::rotate_root, param(0)),
@@ -63,17 +66,20 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "A connection to a database. Its user must have the right to create users.",
         fields: &[
             NAME,
-            Field::new("plugin_name", FieldKind::Text, "`postgresql-database-plugin`, `mysql-database-plugin`, or the preview `mongodb-database-plugin`.")
-                .main()
-                .one_of(&[
-                    "postgresql-database-plugin",
-                    "mysql-database-plugin",
-                    "mysql-aurora-database-plugin",
-                    "mysql-rds-database-plugin",
-                    "mysql-legacy-database-plugin",
-                    "mongodb-database-plugin",
-                ]).checked_by_function(),
-            no_effect!("plugin_version", Text, "there is only one version"),
+            Field::new(
+                "plugin_name",
+                FieldKind::Text,
+                "`postgresql-database-plugin` or `mysql-database-plugin`; as previews the same with `mongodb`, `redis` or `valkey`, \
+                 and the name of an external plugin.",
+            )
+            .main()
+            .names_from("/sys/plugins/catalog/database"),
+            Field::new("plugin_version", FieldKind::Text, "Version of an external plugin."),
+            Field::new("host", FieldKind::Text, "Host of Redis or Valkey."),
+            Field::new("port", FieldKind::Integer, "Port of Redis or Valkey."),
+            Field::new("tls", FieldKind::Flag, "Whether Redis or Valkey uses TLS; default: true at another host."),
+            Field::new("insecure_tls", FieldKind::Flag, "Whether to skip the check of the certificate of Redis or Valkey."),
+            Field::new("ca_cert", FieldKind::Text, "Trusted CA certificates for Redis or Valkey, PEM.").multiline().user_data(),
             Field::new("connection_url", FieldKind::Text, "URL or keywords, with `{{username}}` and `{{password}}`.")
                 .main()
                 .with_example("postgresql://{{username}}:{{password}}@db.example.com:5432/app"),
@@ -152,7 +158,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             )
             .deprecated(),
         ],
-        verbs: &crud_operations(
+        verbs: &with_plugin_fields(crud_operations(
             [
                 "Returns the connection, without passwords.",
                 "Creates the connection, or changes the given fields.",
@@ -161,7 +167,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             serve!(config::read, param(0)),
             serve!(config::write, param(0)),
             serve!(config::delete, param(0)),
-        ),
+        )),
     },
     Endpoint {
         path: "config/{name}/rotate-root",

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use super::config::{self, Connection, ConnectionLogin};
-use super::{mongodb, mysql, mysql_users, postgres};
+use super::{mongodb, mysql, mysql_users, postgres, redis};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{ExternalContext, MountTxn};
 use holdfast_base::runtime::Runtime;
@@ -42,26 +42,34 @@ pub(super) enum Protocol {
     Postgres,
     Mysql,
     Mongodb,
+    Redis,
+    /// An external plugin speaks it, so there are no sessions.
+    Plugin,
 }
 
-static KINDS: &[DatabaseKind] = &[
+const KINDS: [DatabaseKind; 8] = [
     postgres::KIND,
     mysql::KIND,
     mysql::kind_with_short_usernames("mysql-aurora-database-plugin"),
     mysql::kind_with_short_usernames("mysql-rds-database-plugin"),
     mysql::kind_with_short_usernames("mysql-legacy-database-plugin"),
     mongodb::KIND,
+    redis::kind("redis-database-plugin"),
+    redis::kind("valkey-database-plugin"),
 ];
 
-/// Returns the kind of database with this plugin name.
-///
-/// # Errors
-/// If the name is unknown.
-pub(super) fn find_kind(name: &str) -> Result<&'static DatabaseKind> {
-    KINDS.iter().find(|kind| kind.name == name).ok_or_else(|| {
-        let known: Vec<&str> = KINDS.iter().map(|kind| kind.name).collect();
-        Error::field("plugin_name", &format!("unknown plugin {name:?}, expected one of {}", known.join(", ")))
-    })
+pub(super) static KIND_NAMES: [&str; KINDS.len()] = {
+    let (mut names, mut at) = ([""; KINDS.len()], 0);
+    while at < names.len() {
+        names[at] = KINDS[at].name;
+        at += 1;
+    }
+    names
+};
+
+/// Returns the built-in kind of database with this plugin name.
+pub(super) fn find_kind(name: &str) -> Option<&'static DatabaseKind> {
+    KINDS.iter().find(|kind| kind.name == name)
 }
 
 /// A session with a database of any kind. It runs one text of statements at a time.
@@ -69,16 +77,19 @@ enum Session {
     Postgres(postgres::Session),
     Mysql(mysql::Session),
     Mongodb(mongodb::Session),
+    Redis(redis::Session),
 }
 
 impl Session {
     async fn open(runtime: &Runtime, connection: &Connection, password: &str) -> Result<Session, DatabaseError> {
-        match find_kind(&connection.kind)?.protocol {
+        match connection.database_kind()?.protocol {
             Protocol::Postgres => postgres::Session::open(runtime, connection, password).await.map(Session::Postgres),
             Protocol::Mysql => mysql::Session::open(runtime, connection, password).await.map(Session::Mysql),
             Protocol::Mongodb => {
                 Box::pin(mongodb::Session::open(runtime, connection, password)).await.map(Session::Mongodb)
             }
+            Protocol::Redis => redis::Session::open(runtime, connection, password).await.map(Session::Redis),
+            Protocol::Plugin => Err(DatabaseError::Refused("the connection now leads to a plugin".into())),
         }
     }
 
@@ -88,6 +99,7 @@ impl Session {
                 Session::Postgres(session) => session.is_open().await,
                 Session::Mysql(session) => session.is_open().await,
                 Session::Mongodb(session) => session.is_open().await,
+                Session::Redis(session) => session.is_open().await,
             }
         };
         tokio::time::timeout(PING, answers).await.unwrap_or(false)
@@ -113,6 +125,7 @@ impl Session {
                 session.has_escapes().then(Vec::new).ok_or_else(|| DatabaseError::Missing("backslash escapes".into()))
             }
             (Session::Mongodb(session), Command::Mongodb(command)) => session.run(command).await,
+            (Session::Redis(session), Command::Redis(command)) => session.run(command).await,
             _ => Err(DatabaseError::Refused("the connection now leads to another kind of database".into())),
         }
     }
@@ -124,6 +137,7 @@ pub(super) enum Command<'a> {
     /// Returns the first value of each row; at PostgreSQL, of the first row.
     Query(&'a str),
     Mongodb(mongodb::UserCommand<'a>),
+    Redis(redis::UserCommand<'a>),
     /// MySQL has no single statement for this.
     EndMysqlSessions {
         user: &'a str,
@@ -312,7 +326,7 @@ pub(super) async fn verify_connection(runtime: &Runtime, opening: &ConnectionLog
     verified.map_err(|failure| {
         let advice = match failure {
             DatabaseError::Unreachable(_) if opening.connection.implies_tls() => {
-                "; a connection to another host verifies TLS unless connection_url has sslmode or tls"
+                "; a connection to another host verifies TLS unless its settings have sslmode or tls"
             }
             _ => "",
         };
@@ -328,7 +342,7 @@ pub(super) async fn run_statements(
     statements: impl FnOnce(&DatabaseKind) -> Result<String, DatabaseError>,
 ) -> Result<(), DatabaseError> {
     let opening = config::load_for_revocation(outside.data, database).await?;
-    let statements = statements(find_kind(&opening.connection.kind)?)?;
+    let statements = statements(opening.connection.database_kind()?)?;
     if statements.is_empty() {
         return Ok(());
     }

@@ -156,17 +156,15 @@ pub(super) fn fill_statements_or_default(
     }
 }
 
-/// Reads statements from a request: a list, or one text that is not split at commas. The text may be a
-/// JSON list or base64.
+/// Reads statements from a request: a list, or one text that is not split at commas. They stay as they were written, because a
+/// plugin has its own syntax. See [`decode_statements`].
 pub(super) fn parse_statements(request: &Request, field: &str) -> Result<Option<Vec<String>>> {
     let Some(Value::String(text)) = request.data.get(field) else { return request.list(field) };
-    let text = decode_base64_or_keep(text);
-    Ok(Some(match parse_field::<Vec<String>>(&text) {
-        Ok(list) => list,
-        Err(_) if text.trim().is_empty() => Vec::new(),
-        Err(JsonError::Syntax(_)) => vec![text],
-        Err(limit) => return Err(Error::field(field, &limit.to_string())),
-    }))
+    match parse_field::<Vec<String>>(&decode_base64_or_keep(text)) {
+        Err(_) if text.trim().is_empty() => Ok(Some(Vec::new())),
+        Ok(_) | Err(JsonError::Syntax(_)) => Ok(Some(vec![text.clone()])),
+        Err(limit) => Err(Error::field(field, &limit.to_string())),
+    }
 }
 
 /// Returns the statements in one item of a stored list. Terraform sends a list, whose items may be JSON lists or base64 too.

@@ -1,18 +1,14 @@
-//! The connection to RabbitMQ, and the duration of leases.
-
-use std::time::Duration;
+//! The connection to RabbitMQ.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::rest::check_url;
 use crate::template::{REPEATED_NAMES, repeats_usernames};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{Call, Effect, MountTxn, json as record};
-use holdfast_base::url::UrlParts;
-use holdfast_outbound::Address;
 
 pub(super) const CONNECTION: &str = "config/connection";
-pub(super) const LEASE: &str = "config/lease";
 
 const DEFAULT_USERNAME_TEMPLATE: &str = "{{.DisplayName}}-{{uuid}}";
 
@@ -24,13 +20,6 @@ pub(super) struct Connection {
     pub password: String,
     pub password_policy: String,
     pub username_template: String,
-}
-
-/// 0 stands for the value of the mount.
-#[derive(Default, Serialize, Deserialize)]
-pub(super) struct LeaseConfig {
-    pub ttl: Duration,
-    pub max_ttl: Duration,
 }
 
 pub(super) async fn load_connection(txn: &mut dyn MountTxn) -> Result<Connection> {
@@ -49,32 +38,10 @@ pub(super) async fn write_connection(call: Call<'_>) -> Result<Effect> {
         username_template,
     };
     let repeats_names = repeats_usernames(&connection.username_template, &call)?;
-    let is_http = |url: UrlParts<'_>| ["http", "https"].iter().any(|scheme| url.scheme.eq_ignore_ascii_case(scheme));
-    let url = &connection.url;
-    if !UrlParts::split(url).is_some_and(is_http) || url.contains(['?', '#']) || Address::parse(url).is_err() {
-        return Err(Error::field(
-            "connection_uri",
-            "expected the URL of the management API, such as https://HOST:15671",
-        ));
-    }
+    check_url("connection_uri", &connection.url, "the URL of the management API, such as https://HOST:15671")?;
     if call.request.flag("verify_connection")? == Some(true) && call.told.is_none() {
         return Ok(Effect::Ask(json!(connection)));
     }
     record::put(call.txn, CONNECTION, &connection);
     Ok(if repeats_names { Response::empty().warn(REPEATED_NAMES) } else { Response::empty() }.into())
-}
-
-pub(super) async fn load_lease(txn: &mut dyn MountTxn) -> Result<Option<LeaseConfig>> {
-    record::get(txn, LEASE).await
-}
-
-pub(super) async fn read_lease(call: Call<'_>) -> Result<Response> {
-    let lease = load_lease(call.txn).await?.ok_or(Error::Absent)?;
-    Ok(Response::data(json!({ "ttl": lease.ttl.as_secs(), "max_ttl": lease.max_ttl.as_secs() })))
-}
-
-pub(super) async fn write_lease(call: Call<'_>) -> Result<Response> {
-    let duration = |field: &str| call.request.duration(field).map(Option::unwrap_or_default);
-    record::put(call.txn, LEASE, &LeaseConfig { ttl: duration("ttl")?, max_ttl: duration("max_ttl")? });
-    Ok(Response::empty())
 }

@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 
 use super::RabbitMq;
-use super::config::{CONNECTION, LEASE};
+use super::config::CONNECTION;
 use super::user::LeasedUser;
+use crate::rest::LEASE_CONFIG;
 use holdfast_backend::import::kinds::{Kind, Transfer, named, single};
 use holdfast_backend::import::{ForeignLease, Import, ImportError, ImportResult, Importer};
 
@@ -18,13 +19,13 @@ pub(super) const KINDS: &[Kind] = &[
 
 impl Importer for RabbitMq {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {
-        for key in [CONNECTION, LEASE] {
+        for key in [CONNECTION, LEASE_CONFIG] {
             import.with_object(key, key, |import, stored| import.write(&RabbitMq, key, stored))?;
         }
         import.for_each_object("role/", "roles/", "roles", |import, name, stored| {
             import.write(&RabbitMq, &format!("roles/{name}"), stored)
         })?;
-        import.leave_out_unknown(&[CONNECTION, LEASE, "role/"])
+        import.leave_out_unknown(&[CONNECTION, LEASE_CONFIG, "role/"])
     }
 
     fn import_lease(&self, _: &mut Import<'_>, lease: &ForeignLease<'_>) -> ImportResult<Value> {

@@ -13,6 +13,7 @@ mod user;
 
 use serde_json::Value;
 
+use crate::rest::LeaseConfig;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::intent::decode;
 use holdfast_backend::logical::Result;
@@ -69,8 +70,7 @@ impl Leases for Users {
     type Secret = LeasedUser;
 
     async fn limits(&self, _: &str, txn: &mut dyn MountTxn) -> Result<RenewalLimits> {
-        let lease = config::load_lease(txn).await?.unwrap_or_default();
-        Ok(RenewalLimits { ttl: lease.ttl, max_ttl: lease.max_ttl, ..RenewalLimits::default() })
+        Ok(LeaseConfig::load(txn).await?.to_limits())
     }
 
     async fn revoke(&self, secret: LeasedUser, _: UnixTime, outside: ExternalContext<'_>) -> Result<()> {

@@ -2,16 +2,13 @@
 
 use super::role::{TOPICS_EXAMPLE, VHOSTS_EXAMPLE};
 use super::{config, role, user};
+use crate::rest::{self, LEASE_FIELDS};
 use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::fields::{self, AFTER, KEYS, LIMIT};
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
 
 const NAME: Field = Field::new("name", FieldKind::Text, "Name of the role.");
-const LEASE_FIELDS: &[Field] = &[
-    Field::new("ttl", FieldKind::Duration, "Duration of a lease; default: the mount's.").main(),
-    Field::new("max_ttl", FieldKind::Duration, "Maximum duration with renewals; default: the mount's.").main(),
-];
 const ROLE_FIELDS: &[Field] = &[
     Field::new("vhosts", FieldKind::Any, "Permissions by virtual host, in JSON.").main().with_example(VHOSTS_EXAMPLE),
     Field::new("tags", FieldKind::Text, "Tags of the users, separated by commas, such as `management`.")
@@ -48,8 +45,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "The duration of the leases of all roles.",
         fields: LEASE_FIELDS,
         verbs: &[
-            read("Returns the durations.", serve!(config::read_lease)).with_response_fields(LEASE_FIELDS),
-            update("Replaces both durations.", serve!(config::write_lease)).replaces_object(),
+            read("Returns the durations.", serve!(rest::read_lease_config)).with_response_fields(LEASE_FIELDS),
+            update("Replaces both durations.", serve!(rest::write_lease_config)).replaces_object(),
         ],
     },
     Endpoint {

@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::config::{self, LeaseConfig};
+use super::config;
 use super::management::ManagementApi;
 use super::role::{self, Role};
+use crate::rest::LeaseConfig;
 use crate::template::{log_kept_user, render_username};
 use holdfast_backend::intent::require_undo;
 use holdfast_backend::logical::{Error, Result};
@@ -46,7 +47,7 @@ pub(super) async fn begin_creation(call: Call<'_>, name: &str) -> Result<Effect>
         "" => call.entropy.fork().base62(PASSWORD_LENGTH),
         policy => passwords::generate_offloaded(call.txn, policy, call.entropy, call.offload).await?,
     };
-    let lease = config::load_lease(call.txn).await?.unwrap_or_default();
+    let lease = LeaseConfig::load(call.txn).await?;
     Ok(Effect::Act(ExternalIntent(json!(NewUser { user: LeasedUser { username }, password, role, lease, may_repeat }))))
 }
 

@@ -61,6 +61,8 @@ pub struct MountInfo<'a> {
     pub accessor: &'a str,
     /// `secret` or `auth`.
     pub class: &'static str,
+    /// The version and the SHA-256 of an external plugin.
+    pub plugin: Option<(&'a str, &'a str)>,
     /// Request fields that are logged in plain text.
     pub plain_request_keys: &'a [String],
     /// Response fields that are logged in plain text.
@@ -509,9 +511,10 @@ fn write_response(
     }
     if let Some(mount) = &event.mount {
         write_mount(&mut shown, event.request.namespace(), mount);
-        shown.write_value("mount_running_plugin_version", VERSION);
-        shown.write_value("mount_running_version", VERSION);
-        shown.write_value("mount_is_external_plugin", &false);
+        let version = mount.plugin.map_or(VERSION, |(version, _)| version);
+        shown.write_value("mount_running_plugin_version", version);
+        shown.write_value("mount_running_version", version);
+        shown.write_value("mount_is_external_plugin", &mount.plugin.is_some());
     }
     if let Ok(Response { lease: Some(lease), .. }) = outcome {
         let mut secret = ObjectWriter::begin(shown.begin_field("secret"));
@@ -661,6 +664,9 @@ fn write_mount(shown: &mut ObjectWriter<'_>, namespace: &str, mount: &MountInfo<
     shown.write_value("mount_type", mount.kind);
     shown.write_value("mount_accessor", mount.accessor);
     shown.write_value("mount_class", mount.class);
+    if let Some((_, sha256)) = mount.plugin {
+        shown.write_value("mount_running_sha256", sha256);
+    }
 }
 
 /// Version of the engines and auth methods, which are part of the server.

@@ -257,7 +257,9 @@ impl Redactor {
             Error::Unavailable(_) | Error::Conflict => "not carried out, may be sent again",
             Error::Standby => "this node is not the active node",
             Error::Unknown(_) => "the outcome is unknown",
-            Error::Internal(_) => "internal error",
+            Error::Internal(_) | Error::Plugin { status: 500.., .. } => "internal error",
+            Error::Plugin { status: 403, .. } => "permission denied",
+            Error::Plugin { .. } => "invalid request",
         })
     }
 }

@@ -192,6 +192,7 @@ async fn log(broker: &Broker, request: &Request, outcome: Outcome<'_>) -> Result
     let caller = caller();
     let plain = ["user".to_string()];
     let mount = MountInfo {
+        plugin: None,
         path: "secret/",
         kind: "kv",
         accessor: "kv_1",

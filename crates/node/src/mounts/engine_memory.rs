@@ -93,11 +93,12 @@ impl Mounts {
         data: &'a mut dyn MountTxn,
         kept: &'a MountCache,
     ) -> ExternalContext<'a> {
-        let (runtime, environment) = match self.sandbox_of(mount, kept) {
-            Some(sandbox) => (&sandbox.runtime, &sandbox.environment),
-            None => (&self.runtime, self.environment()),
+        let (runtime, environment, plugins) = match self.sandbox_of(mount, kept) {
+            Some(sandbox) => (&sandbox.runtime, &sandbox.environment, None),
+            None => (&self.runtime, self.environment(), self.plugins.as_deref()),
         };
-        ExternalContext { runtime, data, mount: &mount.path, now: self.state.time.for_access(), kept, environment }
+        let now = self.state.time.for_access();
+        ExternalContext { runtime, data, mount: &mount.path, mount_id: mount.uuid, plugins, now, kept, environment }
     }
 
     /// Returns the context of a request for its mount's engine, without a caller.

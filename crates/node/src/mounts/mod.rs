@@ -4,6 +4,7 @@
 
 pub mod engine_memory;
 pub mod intents;
+pub mod plugin;
 mod sandbox;
 pub mod table;
 pub mod view;
@@ -22,7 +23,9 @@ use crate::state::SharedState;
 use crate::state::UnsealedKeys;
 use crate::state::views::TableView;
 use holdfast_backend::catalog::Catalog;
+use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::logical::Result;
+use holdfast_backend::plugin::PluginHost;
 use holdfast_backend::token::ttl::TtlBounds;
 use holdfast_backend::{Backend, Description};
 use holdfast_base::limits;
@@ -43,6 +46,7 @@ pub struct Mounts {
     /// TTL limits for tokens and leases of mounts that have none of their own.
     bounds: TtlBounds,
     pub catalog: Arc<Catalog>,
+    plugins: Option<Arc<dyn PluginHost>>,
     pub namespaces: Registry,
     pub memory: EngineMemory,
     pub intents: IntentTracker,
@@ -71,6 +75,7 @@ impl Mounts {
             table_loads: SemaphoreTable::default(),
             bounds,
             catalog: Default::default(),
+            plugins: None,
             memory,
             intents,
             environment: OnceLock::new(),
@@ -82,9 +87,24 @@ impl Mounts {
         Mounts { catalog, ..self }
     }
 
+    pub fn with_plugins(self, plugins: Option<Arc<dyn PluginHost>>) -> Mounts {
+        Mounts { plugins, ..self }
+    }
+
     /// Returns the backend of a mount; `None` if the core serves the mount itself.
     pub fn backend(&self, mount: &Mount) -> Option<&dyn Backend> {
-        self.catalog.find(&mount.kind, mount.class == MountClass::Auth, &mount.options)
+        match mount.plugin {
+            Some(_) => self.plugins.as_deref().map(PluginHost::backend),
+            None => self.catalog.find(&mount.kind, mount.class == MountClass::Auth, &mount.options),
+        }
+    }
+
+    /// Returns the row of a backend for a path within its mount. The backend of plugins has one row for each access rule.
+    pub fn find_row(&self, mount: &Mount, path: &str) -> Option<&'static Endpoint> {
+        let backend = self.backend(mount)?;
+        let Some(plugin) = &mount.plugin else { return backend.find(path) };
+        let rule = plugin.running.access_rule(path);
+        backend.endpoints().iter().find(|row| row.verbs.iter().all(|verb| verb.access == rule))
     }
 
     /// Returns the description of a mount's backend. That of the core's own mounts is plain.

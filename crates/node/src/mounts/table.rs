@@ -10,12 +10,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::mounts::Mounts;
+use crate::mounts::plugin::MountPlugin;
 use crate::namespace::{self, IndexedMount, Namespace};
 use crate::record_writer::RecordWriter;
 use crate::state::UnsealedKeys;
 use crate::state::views::{Table, VersionedRecord};
 use holdfast_backend::logical::{Error, Request, Result};
-use holdfast_base::records::codec::{self, Record, UnreadableRecord};
+use holdfast_backend::plugin::PLUGINS_VERSION;
+use holdfast_base::records::codec::{self, AddedFields, Record, UnreadableRecord};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{Kind, key};
 use holdfast_raft::barrier::BarrierTxn;
@@ -69,10 +71,21 @@ pub struct Mount {
     pub upgrading: bool,
     /// The last move to another path.
     pub moved: Option<MountMove>,
+    /// Set if an external plugin serves the mount, also if a later release has a built-in engine of the same name.
+    pub plugin: Option<MountPlugin>,
 }
 
 impl Record for Mount {
     const NAME: &'static str = "mount";
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 1 }];
+
+    fn format(&self) -> u8 {
+        1 + u8::from(self.plugin.is_some())
+    }
+
+    fn required_version(&self) -> u32 {
+        self.plugin.as_ref().map_or(0, |_| PLUGINS_VERSION)
+    }
 }
 
 /// A move of a mount to another path. The commit that writes this record also moves the mount.
@@ -112,7 +125,7 @@ impl Mount {
         if self.namespace != txn.namespace().number() {
             return Err(Error::Internal(format!("the mount {:?} belongs to another namespace", self.path)));
         }
-        txn.put(self.key(), &self.encode());
+        txn.put_record(self.key(), self);
         self.add_to_index(txn);
         Ok(())
     }
@@ -219,7 +232,11 @@ impl Mount {
             "type": self.api_type(),
             "uuid": uuid_text(&self.uuid),
         });
-        if !self.is_built_in() {
+        if let Some(plugin) = &self.plugin {
+            shown["plugin_version"] = json!(plugin.version);
+            shown["running_plugin_version"] = json!(plugin.running.version);
+            shown["running_sha256"] = json!(plugin.running.sha256);
+        } else if !self.is_built_in() {
             shown["deprecation_status"] = json!("supported");
         }
         shown
@@ -437,6 +454,7 @@ impl Mounts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mounts::plugin::RunningPlugin;
 
     #[test]
     fn golden_bytes() {
@@ -463,6 +481,13 @@ mod tests {
         codec::assert_stored_as(
             &mount,
             "01070707070707070707070707070707070107617574682f612f07617070726f6c65016403616363010776657273696f6e01323c00000004016100017401620101016302010178016403010001000000000102696402782f02792f",
+        );
+        let (sudo_paths, open_paths) = (vec!["r".into()], vec!["l".into()]);
+        let running = RunningPlugin { version: "w".into(), sha256: "s".into(), sudo_paths, open_paths };
+        let plugin = Some(MountPlugin { version: "v".into(), backend_uuid: "u".into(), running });
+        codec::assert_stored_as(
+            &Mount { plugin, ..Mount::default() },
+            "020000000000000000000000000000000000000000000000000000000000000000000001017601750177017301017201016c",
         );
     }
 

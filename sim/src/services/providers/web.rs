@@ -1,11 +1,13 @@
 //! The providers that speak HTTP: an OpenID issuer, Kubernetes, GitHub, Google, Azure, AWS, and a CA's distribution point.
 //! A user's opaque token is the user's name. Below `accounts/`, the same server stands in for any service with a REST API for
-//! its users.
+//! its users. Below `consul/`, `nomad/` and `cluster/` it has the tokens and objects that the engines of these services create.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use holdfast_base::runtime::{Clock, Stream, UnixTime};
 use http_body_util::{BodyExt, Full};
@@ -44,6 +46,9 @@ async fn handle_request(
         (_, true) => (429, "{}".to_string()),
         ([""], false) => aws::answer(&accounts, authorization, &parse_form(&body), now),
         (["accounts", path @ ..], false) => answer_for_accounts(&accounts, &head.method, path),
+        (["consul", "v1", "acl", path @ ..], false) => answer_consul(&accounts, &head.method, path, &body),
+        (["nomad", "v1", "acl", path @ ..], false) => answer_nomad(&accounts, &head.method, path, &body),
+        (["cluster", path @ ..], false) => answer_cluster(&accounts, &head.method, path, &body),
         // The first user's certificate is revoked once the owner of the list has left.
         (["crl", owner], false) => {
             let revoked = if accounts.providers().has_user(owner) { "nobody" } else { USERS[0] };
@@ -76,6 +81,82 @@ fn answer_for_accounts(accounts: &Accounts, method: &Method, path: &[&str]) -> (
         _ => return (404, String::new()),
     }
     (204, String::new())
+}
+
+fn live_names(accounts: &Accounts) -> Vec<String> {
+    accounts.all().into_iter().filter(|account| account.removed_ns.is_none()).map(|account| account.name).collect()
+}
+
+/// A token is an account with the name of its accessor.
+fn answer_consul(accounts: &Accounts, method: &Method, path: &[&str], body: &str) -> (u16, String) {
+    let request: Value = serde_json::from_str(body).unwrap_or_default();
+    match (method.as_str(), path) {
+        ("PUT", ["token"]) => {
+            let accessor = request["AccessorID"].as_str().unwrap_or_default();
+            accounts.create(accessor, "");
+            (200, json!({ "AccessorID": accessor, "SecretID": format!("secret-1-{accessor}") }).to_string())
+        }
+        ("GET", ["token", "self"]) => (200, json!({ "AccessorID": "management" }).to_string()),
+        ("DELETE", ["token", accessor]) if live_names(accounts).contains(&accessor.to_string()) => {
+            accounts.remove(accessor);
+            (200, "true".to_string())
+        }
+        ("DELETE", ["token", _]) => (404, "Cannot find token to delete".to_string()),
+        _ => (404, String::new()),
+    }
+}
+
+/// A token is an account. Its accessor is its name in Base64. The list ignores filters, as that of an older Nomad does.
+fn answer_nomad(accounts: &Accounts, method: &Method, path: &[&str], body: &str) -> (u16, String) {
+    let request: Value = serde_json::from_str(body).unwrap_or_default();
+    let describe = |name: &str| {
+        let accessor = URL_SAFE_NO_PAD.encode(name);
+        json!({ "Name": name, "AccessorID": accessor, "SecretID": format!("secret-1-{accessor}") })
+    };
+    let names = live_names(accounts);
+    match (method.as_str(), path) {
+        ("PUT", ["token"]) => {
+            let name = request["Name"].as_str().unwrap_or_default();
+            accounts.create(name, "");
+            (200, describe(name).to_string())
+        }
+        ("GET", ["tokens"]) => (200, Value::Array(names.iter().map(|name| describe(name)).collect()).to_string()),
+        ("DELETE", ["token", accessor]) => match names.iter().find(|name| URL_SAFE_NO_PAD.encode(name) == *accessor) {
+            Some(name) => {
+                accounts.remove(name);
+                (200, String::new())
+            }
+            None => (400, "Cannot delete nonexistent tokens".to_string()),
+        },
+        _ => (404, String::new()),
+    }
+}
+
+/// The API server of Kubernetes. Each service account, role and binding is an account with the name of its path.
+fn answer_cluster(accounts: &Accounts, method: &Method, path: &[&str], body: &str) -> (u16, String) {
+    let request: Value = serde_json::from_str(body).unwrap_or_default();
+    let (whole, names) = (path.join("/"), live_names(accounts));
+    let (status, answer): (u16, Value) = match (method.as_str(), path) {
+        ("GET", ["api", "v1", "namespaces", name]) => (200, json!({ "metadata": { "labels": { "team": name } } })),
+        ("POST", [.., "serviceaccounts", name, "token"]) => {
+            (201, json!({ "spec": request["spec"], "status": { "token": format!("token-1-{name}") } }))
+        }
+        ("POST", _) => {
+            let object = format!("{whole}/{}", request["metadata"]["name"].as_str().unwrap_or_default());
+            if names.contains(&object) {
+                return (409, json!({ "kind": "Status", "message": "already exists" }).to_string());
+            }
+            accounts.create(&object, "");
+            (201, json!({ "metadata": { "uid": object } }))
+        }
+        ("DELETE", [.., name]) => {
+            accounts.remove(&whole);
+            let status = if names.contains(&whole) { 200 } else { 404 };
+            (status, json!({ "kind": "Status", "details": { "name": name } }))
+        }
+        _ => (404, json!({})),
+    };
+    (status, answer.to_string())
 }
 
 /// The load's names need no percent-encoding.

@@ -23,6 +23,7 @@ pub(in crate::world) fn world(limit: Duration, latency_max: Duration) -> World {
         dr_kms: None,
         self_init: None,
         accounts: false,
+        has_plugin: false,
         stand_in: true,
         delays: DelayLevel::None,
         limits: None,

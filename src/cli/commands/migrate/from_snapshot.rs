@@ -46,6 +46,10 @@ pub struct FromSnapshot {
     /// of a cluster with a KMS, and the report says whether this server accepts the rest.
     #[arg(long, value_name = "string")]
     config: Vec<PathBuf>,
+    /// Gives the mounts of a type that this server lacks to an external plugin, as secret/TYPE=NAME or auth/TYPE=NAME. May be
+    /// given several times. The mounts of the old catalog's plugins need no flag.
+    #[arg(long, value_name = "key=value", value_parser = crate::cli::args::parse_pair)]
+    plugin: Vec<(String, String)>,
     /// Directory for temporary files, which are encrypted. The default is that of -output, or else TMPDIR.
     #[arg(long, value_name = "string")]
     temp_dir: Option<PathBuf>,
@@ -82,6 +86,11 @@ pub async fn run(context: &Context, args: FromSnapshot) -> Outcome {
     let read = move |progress: ProgressFn<'_>| ForeignSnapshot::read(workspace, &input, progress);
     let snapshot = run_step(context, "Reading the old snapshot", size, read).await?;
     let size = snapshot.size();
+    if let Some((kind, _)) =
+        args.plugin.iter().find(|(kind, _)| !kind.starts_with("secret/") && !kind.starts_with("auth/"))
+    {
+        return Err(Failure::local(format!("-plugin: expected secret/TYPE or auth/TYPE, not {kind:?}")));
+    }
     let mut opened = match (snapshot.seal.threshold(), &config) {
         (Some(threshold), _) => {
             snapshot.open_with_shares(&read_shares(context, &args.unseal_key, threshold)?).map_err(failure)?
@@ -102,6 +111,7 @@ pub async fn run(context: &Context, args: FromSnapshot) -> Outcome {
         builtin_rows: crate::features::builtin_rows(),
         max_lease_ttl,
         user_lockout,
+        plugins: args.plugin.iter().cloned().collect(),
         dry_run: output.is_none(),
     };
     let convert = move |progress: ProgressFn<'_>| {

@@ -6,18 +6,22 @@
 mod clock;
 mod disk;
 mod host;
+mod launcher;
 mod net;
 mod offload;
 mod process;
 #[cfg(not(madsim))]
+mod programs;
+#[cfg(not(madsim))]
 mod resolver;
 mod users;
 
-use super::{Clock, Entropy, Runtime, Trace};
+use super::{Clock, Entropy, Programs, Runtime, Trace};
 use crate::limits::Limits;
 
 pub use disk::disk;
 pub use host::{RawHostInfo, host_name, read_host_info};
+pub use launcher::{LAUNCH_ARGUMENT, launch_program};
 pub use net::{network, resolve_host};
 pub use offload::{offload, separate_pool_threads};
 pub use process::{
@@ -38,6 +42,10 @@ pub(super) fn runtime() -> Runtime {
         clock: Clock::new(clock::RealClock),
         entropy: Entropy::from_os(fill_random),
         offload,
+        #[cfg(not(madsim))]
+        programs: Programs::new(programs::RealPrograms),
+        #[cfg(madsim)]
+        programs: Programs::default(),
         trace: Trace::default(),
         limits: &Limits::PRODUCTION,
     }

@@ -16,6 +16,7 @@ pub(super) fn endpoint_rows(core: &Core, mount: &Mount) -> Vec<EndpointInfo> {
         }
         "token" => crate::api::token::endpoint_rows().collect(),
         "identity" => crate::api::identity::endpoint_rows().collect(),
+        _ if mount.plugin.is_some() => Vec::new(),
         _ => core.mounts.backend(mount).map_or_else(Vec::new, |backend| backend.rows()),
     }
 }

@@ -27,7 +27,6 @@ mod namespaces;
 mod node;
 mod openapi;
 mod password_policies;
-mod plugins;
 pub(crate) mod policies;
 pub mod policy_analysis;
 mod policy_defaults;
@@ -86,7 +85,6 @@ static TABLES: &[&[Endpoint]] = &[
     namespaces::ENDPOINTS,
     node::ENDPOINTS,
     monitor::ENDPOINTS,
-    plugins::ENDPOINTS,
     openapi::ENDPOINTS,
     generate_root::ENDPOINTS,
     local_access::ENDPOINTS,

@@ -16,7 +16,7 @@ use crate::request::namespaces::lower_namespace_error;
 use crate::request::record_sizes::charge_shown_mount;
 use crate::request::revocations::vacate_path;
 use holdfast_backend::MountRecovery::{Forced, Refused};
-use holdfast_backend::catalog::{self, Catalog};
+use holdfast_backend::catalog;
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::no_effect;
@@ -39,9 +39,9 @@ const SHOWN: &[Field] = &[
     Field::new("external_entropy_access", FieldKind::Flag, "Value that was set when the mount was enabled."),
     Field::new("local", FieldKind::Flag, "Value that was set when the mount was enabled."),
     Field::new("options", FieldKind::Map, "Options of the engine, such as its version."),
-    Field::new("plugin_version", FieldKind::Text, "Always empty: all engines are built in."),
-    Field::new("running_plugin_version", FieldKind::Text, "Version of the server."),
-    Field::new("running_sha256", FieldKind::Text, "Always empty: all engines are built in."),
+    Field::new("plugin_version", FieldKind::Text, "The chosen version of an external plugin."),
+    Field::new("running_plugin_version", FieldKind::Text, "Version of the plugin, or of the server."),
+    Field::new("running_sha256", FieldKind::Text, "SHA-256 of an external plugin's file."),
     Field::new("seal_wrap", FieldKind::Flag, "Value that was set when the mount was enabled."),
     Field::new("type", FieldKind::Text, "Type of the secret engine or auth method."),
     Field::new("uuid", FieldKind::Text, "Id of the mount's data, which stays the same when the mount is moved."),
@@ -66,7 +66,7 @@ const ENABLE: &[Field] = &[
     no_effect!("external_entropy_access", Flag, "entropy always comes from the operating system"),
     Field::new("plugin_name", FieldKind::Text, "Name of the engine if the type is `plugin`, as older clients send it.")
         .deprecated(),
-    Field::new("plugin_version", FieldKind::Text, "Must be empty: all engines are built in.").deprecated(),
+    Field::new("plugin_version", FieldKind::Text, "Version of an external plugin."),
 ];
 
 /// Endpoints of `sys/mounts`.
@@ -142,11 +142,15 @@ pub(super) static AUTH_ENDPOINTS: &[Endpoint] = &[
 /// Creates a mount. This writes only the mount's record: the engine later stores its data under the mount's UUID.
 async fn enable_mount(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let mut mount = new_mount(core, context.namespace(), context.request, class, full_path(class, context.param()))?;
-    if let Some(config) = context.request.map("config")? {
-        tune_new_mount(core, &mut mount, &config)?;
-    }
+    let config = context.request.map("config")?.unwrap_or_default();
+    tune_new_mount(core, &mut mount, &config)?;
     check_room(core, context.txn, &mount.path).await?;
     let row = core.mounts.catalog.get(&mount.kind, class == MountClass::Auth);
+    let versions = [config.get("plugin_version"), context.request.field("plugin_version")];
+    let version = versions.into_iter().filter_map(|version| version?.as_str()).find(|version| !version.is_empty());
+    if row.is_none() || version.is_some() {
+        core.plugins()?.attach(context.txn, &mut mount, version.unwrap_or_default().into()).await?;
+    }
     context.txn.raw_txn().require_cluster_version(row.map_or(0, |row| row.cluster_version));
     if core.mounts.describe(&mount).groups_ignore_case {
         twins::set_case_rule(context.txn, &mount.accessor, twins::CaseRule::IgnoredForGroups);
@@ -206,8 +210,7 @@ fn new_mount(core: &Core, namespace: NamespaceId, request: &Request, class: Moun
     if class == MountClass::Secret && is_reserved(&path) {
         return Err(Error::invalid(format!("cannot mount \"{path}\"")));
     }
-    let (kind, options) =
-        resolve_engine_type(&core.mounts.catalog, class, kind, request.text_map("options")?.unwrap_or_default())?;
+    let (kind, options) = resolve_engine_type(class, kind, request.text_map("options")?.unwrap_or_default())?;
     let entropy = &core.runtime.entropy;
     let class_prefix = if class == MountClass::Auth { "auth_" } else { "" };
     let uuid = entropy.bytes();
@@ -242,7 +245,6 @@ pub(super) fn is_reserved(path: &str) -> bool {
 
 /// Returns the engine and its options for a `type`, which may be an alias such as `kv-v2`.
 fn resolve_engine_type(
-    catalog: &Catalog,
     class: MountClass,
     kind: String,
     mut options: BTreeMap<String, String>,
@@ -258,8 +260,7 @@ fn resolve_engine_type(
         (MountClass::Secret, "system" | "identity" | "cubbyhole") => {
             return Err(Error::invalid(format!("mount type of \"{kind}\" is not mountable")));
         }
-        _ if catalog.get(&kind, class == MountClass::Auth).is_some() => {}
-        _ => return Err(Error::invalid(format!("plugin not found in the catalog: {kind}"))),
+        _ => {}
     }
     if let Some(version) = version {
         options.insert("version".into(), version.into());

@@ -80,6 +80,9 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
     if old.is_moving() {
         return Err(upgrading_error(old));
     }
+    if old.plugin.is_some() && source.id() != target.id() {
+        return Err(Error::invalid("only the root namespace can have the mount of a plugin"));
+    }
     let change = if source.id() == target.id() { MountChange::Move(&to) } else { MountChange::Transfer(&target, &to) };
     let warnings = update_references(core, context, &source, old, change).await?;
     let uuid = core.runtime.entropy.uuid();

@@ -63,7 +63,7 @@ const CONFIG: &[Field] = &[
         "JSON object with lockout_threshold, lockout_duration, lockout_counter_reset_duration and lockout_disable.",
     ),
     Field::new(TRIM_SLASHES, FieldKind::Flag, "Whether a write ignores a slash at the end of its path."),
-    Field::new("plugin_version", FieldKind::Text, "Must be empty: all engines are built in.").deprecated(),
+    Field::new("plugin_version", FieldKind::Text, "Version of an external plugin, which restarts at once."),
     Field::new("force_no_cache", FieldKind::Flag, "Value that was set when the mount was enabled.").deprecated(),
 ];
 
@@ -108,6 +108,9 @@ async fn read_tune(core: &Core, context: &mut EndpointContext<'_>, class: MountC
     if !mount.options.is_empty() {
         data.insert("options".into(), serde_json::json!(mount.options));
     }
+    if let Some(plugin) = mount.plugin.as_ref().filter(|plugin| !plugin.version.is_empty()) {
+        data.insert("plugin_version".into(), plugin.version.clone().into());
+    }
     if mount.external_entropy_access {
         data.insert("external_entropy_access".into(), true.into());
     }
@@ -134,6 +137,9 @@ async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: Mount
     tune_ttls(&mut mount, &request.data)?;
     apply_tune_settings(core, &mut mount, &request.data)?;
     mount.description = request.text("description")?.unwrap_or(mount.description);
+    if let Some(version) = request.text("plugin_version")?.filter(|version| !version.is_empty()) {
+        core.plugins()?.attach(context.txn, &mut mount, version).await?;
+    }
     if let Some(options) = request.text_map("options")?.filter(|options| !options.is_empty()) {
         let version = |mount: &Mount| mount.options.get("version").cloned().unwrap_or_else(|| "1".into());
         let before = version(&mount);
@@ -142,7 +148,7 @@ async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: Mount
         // An empty value removes an option.
         mount.options.retain(|_, value| !value.is_empty());
         holdfast_backend::catalog::check_options(&mount.kind, &mount.options)?;
-        if before == "1" && version(&mount) == "2" {
+        if before == "1" && version(&mount) == "2" && mount.plugin.is_none() {
             check_record_sizes(core, &mount).await?;
             mount.upgrading = true;
             response = Response { upgrades: true, ..response.warn(UPGRADING) };
@@ -257,9 +263,6 @@ fn apply_tune_settings(core: &Core, mount: &mut Mount, config: &Map<String, Valu
     }
     if let Some(token_type) = fields.text("token_type")? {
         tune_token_type(mount, token_type)?;
-    }
-    if let Some(version) = fields.text("plugin_version")?.filter(|version| !version.is_empty()) {
-        return Err(Error::invalid(format!("plugin not found in the catalog: {}, version={version}", mount.kind)));
     }
     match config.get("user_lockout_config") {
         None | Some(Value::Null) => Ok(()),

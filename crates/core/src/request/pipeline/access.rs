@@ -6,6 +6,7 @@ use crate::request::authorize::{AccessRequest, AuthorizedRequest, Caller, RouteM
 use crate::request::pipeline::attempt::Attempt;
 use crate::request::pipeline::recovery;
 use crate::request::pipeline::tenants::memory_priority;
+use crate::request::plugin::{awaits_first_start, check_spellings};
 use holdfast_backend::logical::{Error, Operation, Result};
 use holdfast_base::runtime::record_memory::raise_priority;
 
@@ -23,6 +24,10 @@ impl Attempt<'_> {
     pub(super) async fn check_access(&mut self, routed: Option<&RouteMatch>) -> Result<Access> {
         let Attempt { core, request, unsealed, .. } = *self;
         let (target, namespace, txn) = (&self.state.target, &self.state.namespace, &mut self.txn);
+        if let Some(routed) = routed.filter(|routed| target.source.is_live() && awaits_first_start(&routed.mount)) {
+            Box::pin(core.plugin_instance(&routed.mount)).await?;
+            return Err(Error::Conflict);
+        }
         if let Some(routed) = routed.filter(|_| target.is_login()) {
             let authorized = core.authorize_anonymous(txn, namespace, routed, request, &target.source);
             return Ok(Access { caller: None, authorized: Ok(authorized), is_by_token: false });
@@ -106,6 +111,7 @@ impl Attempt<'_> {
             Ok(allowed) if target.source.is_recovery() => {
                 Box::pin(recovery::authorize(core, txn, &allowed, request, target)).await.map(|()| allowed)
             }
+            Ok(allowed) if allowed.mount.plugin.is_some() => check_spellings(&allowed, &request.path).map(|()| allowed),
             authorized => authorized,
         })
     }

@@ -125,7 +125,7 @@ async fn find_operation_spec(core: &Core, request: &Request) -> Option<&'static 
     }
     let unsealed = core.node.require_unsealed().await.ok()?;
     let routed = core.route_of(&unsealed, request).await?;
-    let row = core.mounts.backend(&routed.mount)?.find(&routed.rest)?;
+    let row = core.mounts.find_row(&routed.mount, &routed.rest)?;
     row.find_handler(request.operation).map(|served| &served.verb)
 }
 

@@ -79,6 +79,15 @@ impl<'a> Attempt<'a> {
                 state.external_answer = Some(service_answer?);
                 return Ok(None);
             }
+            NextStep::CallPlugin => {
+                let done = Box::pin(core.call_plugin(txn, request, &authorized)).await;
+                state.record_time(core, RequestStep::Outside);
+                let (response, issued) = done?;
+                if let Some(receipt) = &mut state.audit_receipt {
+                    receipt.issued = issued;
+                }
+                response
+            }
             NextStep::ChangeExternal(intent) => {
                 let done = Box::pin(core.run_external_change(unsealed, txn, request, &authorized, intent)).await;
                 state.record_time(core, RequestStep::Outside);

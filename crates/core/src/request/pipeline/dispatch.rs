@@ -12,14 +12,13 @@ use crate::request::audit::AuditReceipt;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::external::NextStep;
 use crate::request::issued_token;
-use crate::request::lease_counts::LeaseRequest;
 use crate::request::pipeline::attempt::{Attempt, AttemptResult};
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::{recovery, tenants};
 use crate::request::source::Source;
 use crate::request::upgrades::upgrading_error;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
-use holdfast_backend::{Call, Effect, endpoint};
+use holdfast_backend::{Call, Effect, endpoint, fields};
 use holdfast_base::runtime::meter::Meter;
 use holdfast_base::runtime::slots::Account;
 use holdfast_base::telemetry::RequestStep;
@@ -118,6 +117,9 @@ impl Dispatch<'_> {
         }
         let mut snapshot_txn;
         match &self.authorized.source {
+            Source::Live if request.operation == Operation::Help && authorized.mount.plugin.is_some() => {
+                return Ok(NextStep::CallPlugin);
+            }
             _ if self.request.operation == Operation::Help => {
                 return help(self.core, self.authorized).map(NextStep::Respond);
             }
@@ -146,6 +148,14 @@ impl Dispatch<'_> {
                 self.check_builtin_in_rehearsal()?;
                 let answer = state.service_answer();
                 Box::pin(call_builtin(core, found, unsealed, self.txn, authorized, request, answer, "")).await?
+            }
+            (None, Some(row)) if mount.plugin.is_some() && authorized.source.is_live() => {
+                row.find_handler(request.operation).ok_or(Error::Unsupported)?;
+                row.contract().filter_request(request)?;
+                if request.operation.writes() && !authorized.rest.is_empty() {
+                    fields::check_write_path(&authorized.rest)?;
+                }
+                NextStep::CallPlugin
             }
             (None, Some(row)) => {
                 let effect = self.call_backend(row).await?;
@@ -230,7 +240,7 @@ impl Dispatch<'_> {
                 Box::pin(core.end_user(self.txn, authorized, &alias, &login_path)).await.map(|()| Response::empty())
             }
             Effect::Lease(response, lease) => {
-                self.check_new_lease().await?;
+                core.check_new_lease(unsealed, request, authorized).await?;
                 Box::pin(core.create_lease(unsealed, self.txn, authorized, request, response, lease)).await
             }
             Effect::Ask(question) => return Ok(NextStep::QueryExternal(Arc::clone(mount), question)),
@@ -239,27 +249,11 @@ impl Dispatch<'_> {
                 if request.operation == Operation::Read
                     || core.mounts.backend(mount).is_some_and(|backend| backend.accounts().creates_lease(&intent.0))
                 {
-                    self.check_new_lease().await?;
+                    core.check_new_lease(unsealed, request, authorized).await?;
                 }
                 return Ok(NextStep::ChangeExternal(intent));
             }
         };
         response.map(NextStep::Respond)
-    }
-
-    /// Refuses a new lease that an unfinished revocation would end at once, or that exceeds a limit for the number of
-    /// leases. Root tokens are exempt from the limit, so that they can fix the problem.
-    async fn check_new_lease(&mut self) -> Result<()> {
-        let Dispatch { core, request, unsealed, authorized, .. } = *self;
-        let revoked = core.access.revoked_prefixes(unsealed).await?;
-        if revoked.covers(authorized.namespace.id(), &request.path, core.lease_time()) {
-            return Err(Error::Unavailable("the leases of this path are being revoked: try again".into()));
-        }
-        if authorized.caller.as_ref().is_some_and(|caller| caller.entry.is_root()) {
-            return Ok(());
-        }
-        let given =
-            LeaseRequest { path: &request.path, mount: &authorized.mount, role: None, counts: true, wraps: false };
-        core.limits.enforce_lease_counts(unsealed, given).await
     }
 }

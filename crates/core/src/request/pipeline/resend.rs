@@ -24,10 +24,19 @@ pub fn may_resend<'a>(core: &'a Core, request: &'a Request, is_plain_read: bool)
             return is_read_only_post(core, request).await.unwrap_or(false);
         }
         let token = request.token.as_ref();
-        // This node may learn of the old leader's last tokens only from the next leader.
-        core.has_unlimited_uses(token).await
-            || linearize_after_election(core).await.is_ok() && core.has_unlimited_uses(token).await
+        // This node may learn of the old leader's last tokens and mounts only from the next leader.
+        let may_repeat = async || core.has_unlimited_uses(token).await && !is_for_plugin(core, request).await;
+        core.settings.plugins.directory.is_none() && may_repeat().await
+            || linearize_after_election(core).await.is_ok() && may_repeat().await
     })
+}
+
+/// A read of a plugin may create a credential that no intent names, so nothing would undo the first one.
+async fn is_for_plugin(core: &Core, request: &Request) -> bool {
+    let Ok(unsealed) = core.node.require_unsealed().await else { return true };
+    let Ok(resolution) = resolve(core, request, &request.path).await else { return false };
+    let routed = core.route_of(&unsealed, &resolution.inner_request(request)).await;
+    routed.is_some_and(|routed| routed.mount.plugin.is_some())
 }
 
 async fn is_read_only_post(core: &Core, request: &Request) -> Result<bool> {

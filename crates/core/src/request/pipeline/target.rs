@@ -66,8 +66,10 @@ impl Target {
             return;
         }
         self.mount = Some(Arc::clone(&routed.mount));
-        let Some(backend) = core.mounts.backend(&routed.mount) else { return };
-        self.backend_endpoint = backend.find(&routed.rest);
+        if core.mounts.backend(&routed.mount).is_none() {
+            return;
+        }
+        self.backend_endpoint = core.mounts.find_row(&routed.mount, &routed.rest);
         self.operation_spec =
             self.backend_endpoint.and_then(|row| row.find_handler(operation)).map(|served| &served.verb);
         self.is_inline = self.backend_endpoint.is_none() || self.marks().is_inline;

@@ -101,7 +101,7 @@ pub(super) async fn admit_wrapping(
         // An unwrap or a rewrap has replaced its token already.
         NextStep::Respond(response) => is_wrappable(request, response),
         NextStep::QueryExternal(..) | NextStep::RunApproved(_) => false,
-        NextStep::ChangeExternal(_) => request.requested_wrap_ttl().is_some(),
+        NextStep::ChangeExternal(_) | NextStep::CallPlugin => request.requested_wrap_ttl().is_some(),
     };
     if !creates_token || caller.as_ref().is_some_and(|caller| caller.entry.is_root()) {
         return Ok(());
@@ -186,7 +186,7 @@ impl Attempt<'_> {
         let (request, target) = (self.request, &self.state.target);
         let bytes = match next {
             NextStep::Respond(_) => self.txn.written_bytes(),
-            NextStep::QueryExternal(..) | NextStep::RunApproved(_) => 0,
+            NextStep::QueryExternal(..) | NextStep::RunApproved(_) | NextStep::CallPlugin => 0,
             // The result of the change cannot be refused any more, so the largest lease counts now.
             NextStep::ChangeExternal(_) => self.txn.written_bytes() + holdfast_base::limits::LEASE_SECRET_BYTES,
         };

@@ -146,6 +146,7 @@ impl Server {
     pub async fn read(&self, request: ApiRequest) -> Result<Option<Data>, RequestError> {
         match self.send(request).await {
             Err(error) if error.code() == Some(404) => Ok(None),
+            Err(error) if error.code() == Some(400) && error.mentions(ApiMessage::NotConfigured) => Ok(None),
             result => result,
         }
     }

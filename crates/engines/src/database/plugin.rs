@@ -1,0 +1,222 @@
+//! Connections that an external plugin serves. It gets the settings and the statements as they were written, and chooses the
+//! names of users.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::config::{self, Connection, ConnectionLogin};
+use super::leased_user::{GRACE, LeasedUser};
+use super::role::Role;
+use super::sessions::{DatabaseError, DatabaseKind, Protocol};
+use holdfast_backend::logical::{Error, Request, Result};
+use holdfast_backend::plugin::{DatabaseSettings, PluginDatabase, UserChange};
+use holdfast_backend::{ExternalContext, ExternalResult, NewLease};
+use holdfast_base::runtime::{TaskLock, UnixTime};
+use holdfast_base::sync::Mutex;
+
+pub(super) const KIND: DatabaseKind = DatabaseKind {
+    name: "",
+    protocol: Protocol::Plugin,
+    username: "",
+    username_max: 0,
+    renew: "",
+    set_password: "",
+    quote: str::to_string,
+    quote_name: str::to_string,
+};
+
+/// The fields of a connection that the engine keeps for itself.
+const OWN_FIELDS: &str = "* name plugin_name plugin_version allowed_roles verify_connection root_rotation_statements password_policy \
+    username password rotation_period rotation_schedule rotation_policy";
+
+/// A read leaves out each setting whose name has one of these words.
+const SECRET_WORDS: [&str; 6] = ["password", "secret", "token", "key", "pem_", "service_account"];
+
+/// Users that a rollback on this node can still find.
+const RECENT_USERS: usize = 1024;
+
+/// Takes all settings that the engine does not use itself.
+pub(super) fn apply_fields(connection: &mut Connection, request: &Request) {
+    let fields = request.data.iter().chain(request.other_fields());
+    let settings = fields.filter(|(name, _)| !OWN_FIELDS.split_whitespace().any(|own| own == *name));
+    connection.other.extend(settings.map(|(name, value)| (name.clone(), value.clone())));
+}
+
+pub(super) fn shown_details(connection: &Connection) -> Map<String, Value> {
+    let mut details = details(connection, "");
+    let is_secret = |name: &str| SECRET_WORDS.iter().any(|word| name.to_lowercase().contains(word));
+    details.retain(|name, value| !is_secret(name) && !value.to_string().contains("PRIVATE KEY"));
+    for url in details.iter_mut().filter(|(name, _)| name.ends_with("url")).map(|(_, url)| url) {
+        if let Value::String(text) = url {
+            *text = super::redact_url(text);
+        }
+    }
+    details
+}
+
+pub(super) fn details(connection: &Connection, password: &str) -> Map<String, Value> {
+    let login = [("username", connection.username.as_str()), ("password", password)]
+        .into_iter()
+        .filter(|(_, text)| !text.is_empty());
+    connection.other.clone().into_iter().chain(login.map(|(name, text)| (name.into(), text.into()))).collect()
+}
+
+/// Starts a process. `verifies` makes it log in.
+pub(super) async fn open(
+    outside: &mut ExternalContext<'_>,
+    connection: &Connection,
+    password: &str,
+    verifies: bool,
+) -> Result<Arc<dyn PluginDatabase>> {
+    let host =
+        outside.plugins.ok_or_else(|| Error::Unavailable("only the root namespace can use external plugins".into()))?;
+    let version = connection.plugin_version.as_deref().unwrap_or_default();
+    host.open_database(DatabaseSettings {
+        plugin: &connection.kind,
+        version,
+        details: details(connection, password),
+        verifies,
+    })
+    .await
+}
+
+/// The process of a connection, with the settings and the password that it has got.
+type OpenProcess = (Connection, String, Arc<dyn PluginDatabase>);
+
+/// The other passwords that the database may have are tried too, so their logins are verified.
+async fn find_process(outside: &mut ExternalContext<'_>, login: ConnectionLogin) -> Result<Arc<dyn PluginDatabase>> {
+    let ConnectionLogin { name, connection, root } = login;
+    let shared = outside.kept.get_or_default::<TaskLock<Option<OpenProcess>>>(&name);
+    let mut known = shared.lock().await;
+    known.take_if(|(settings, password, process)| {
+        *settings != connection || *password != root.password || !process.is_running()
+    });
+    if let Some((_, _, process)) = &*known {
+        return Ok(Arc::clone(process));
+    }
+    let others = root.alternatives();
+    let mut opened = open(outside, &connection, &root.password, !connection.is_unverified || !others.is_empty()).await;
+    for other in others {
+        if matches!(opened, Err(Error::Invalid(_))) {
+            opened = open(outside, &connection, other, true).await.or(opened);
+        }
+    }
+    Ok(Arc::clone(&known.insert((connection, root.password, opened?)).2))
+}
+
+/// A new password is sent only if this node still leads, and the password is still the stored one.
+pub(super) async fn send(
+    outside: &mut ExternalContext<'_>,
+    database: &str,
+    change: UserChange<'_>,
+) -> Result<String, DatabaseError> {
+    let login = config::load_for_revocation(outside.data, database).await?;
+    if login.connection.plugin_version.is_none() {
+        return Err(DatabaseError::Refused("the connection now leads to another kind of database".into()));
+    }
+    let process = find_process(outside, login).await.map_err(|error| DatabaseError::Unreachable(error.to_string()))?;
+    let sets_password = matches!(change, UserChange::SetPassword { .. });
+    if sets_password {
+        outside.data.confirm_reads().await?;
+    }
+    process.change(change).await.map_err(|error| match error {
+        Error::Unavailable(reason) => DatabaseError::Unreachable(reason),
+        Error::Invalid(reasons) if !sets_password => DatabaseError::Refused(reasons.concat()),
+        // A plugin does not say whether the database has refused, or has not answered. The process may have an outdated password.
+        error => {
+            outside.kept.forget(database);
+            DatabaseError::ConnectionLost(error.to_string())
+        }
+    })
+}
+
+/// Returns whether the database accepts a password. A plugin gives the same error for a refusal and for an outage, so this
+/// is never false.
+pub(super) async fn accepts_password(
+    outside: &mut ExternalContext<'_>,
+    connection: &Connection,
+    password: &str,
+) -> Result<bool> {
+    match open(outside, connection, password, true).await {
+        Err(Error::Invalid(reasons)) => Err(Error::Unavailable(reasons.concat())),
+        opened => opened.map(|_| true),
+    }
+}
+
+/// The intent to create a user.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct NewUser {
+    pub role_name: String,
+    pub role: Role,
+    pub display_name: String,
+    pub password: String,
+    pub ttl: Duration,
+    pub until: UnixTime,
+    /// Names the intent in [`RecentUsers`].
+    pub id: String,
+}
+
+#[derive(Default)]
+struct RecentUsers(Mutex<VecDeque<(String, String)>>);
+
+/// No connection has this name.
+const RECENT: &str = "/recent-users";
+
+impl NewUser {
+    pub async fn create(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
+        let (role, password) = (&self.role, self.password.as_str());
+        let change = UserChange::Create {
+            display_name: &self.display_name,
+            role: &self.role_name,
+            password,
+            until: self.until.plus(GRACE),
+            statements: &role.creation,
+            rollback: &role.rollback,
+        };
+        let username = send(outside, &role.database, change)
+            .await
+            .map_err(|failure| super::creds::redact_error(failure, password))?;
+        if username.is_empty() {
+            return Err(Error::Unknown("the plugin did not name the new user".into()));
+        }
+        let recent = outside.kept.get_or_default::<RecentUsers>(RECENT);
+        let mut recent = recent.0.lock();
+        recent.truncate(RECENT_USERS);
+        recent.push_front((self.id.clone(), username.clone()));
+        let data = json!({ "username": username, "password": password }).as_object().cloned();
+        let lease = NewLease {
+            secret: json!(self.leased_user(username)),
+            ttl: self.ttl,
+            max_ttl: role.max_ttl,
+            renewable: true,
+        };
+        Ok(ExternalResult { data, lease: Some(lease), ..ExternalResult::default() })
+    }
+
+    /// Only the node that got the plugin's answer knows the name. Nobody has the password of such a user.
+    pub async fn roll_back(self, outside: &mut ExternalContext<'_>) -> Result<()> {
+        let recent = outside.kept.get_or_default::<RecentUsers>(RECENT);
+        let name = recent.0.lock().iter().find(|(id, _)| *id == self.id).map(|(_, name)| name.clone());
+        let Some(name) = name else {
+            let (mount, role) = (outside.mount, self.role_name);
+            tracing::warn!(
+                mount,
+                role,
+                "a plugin's creation of a user has failed: if the user exists, it has no lease and stays"
+            );
+            return Ok(());
+        };
+        self.leased_user(name).revoke(outside).await?;
+        recent.0.lock().retain(|(id, _)| *id != self.id);
+        Ok(())
+    }
+
+    fn leased_user(&self, username: String) -> LeasedUser {
+        let Role { database, revocation, renewal, .. } = self.role.clone();
+        LeasedUser { database, username, revocation, renewal, ..LeasedUser::default() }
+    }
+}

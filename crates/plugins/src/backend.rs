@@ -1,0 +1,108 @@
+//! The backend of all mounts of plugins. The core sends their requests itself, so the rows only say who may call a path.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::request::nanos;
+use crate::{Host, login};
+use holdfast_backend::endpoint::{Endpoint, Serve, serve};
+use holdfast_backend::fields::FREE;
+use holdfast_backend::intent::decode;
+use holdfast_backend::logical::endpoint::{OperationHandler, delete, list, patch, read, update};
+use holdfast_backend::logical::route::AccessRule;
+use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::{Backend, BoxResult, Call, Description, ExternalContext, Leases, Logins, RenewalLimits};
+use holdfast_base::runtime::UnixTime;
+use holdfast_core::request::plugin::PluginInstance;
+
+const fn operations(access: AccessRule) -> [OperationHandler<Serve>; 5] {
+    const ABOUT: &str = "Calls the plugin.";
+    const REFUSE: Serve = serve!(refuse);
+    let mut all = [
+        read(ABOUT, REFUSE),
+        list(ABOUT, REFUSE),
+        update(ABOUT, REFUSE).distinguishes_create(),
+        patch(ABOUT, REFUSE),
+        delete(ABOUT, REFUSE),
+    ];
+    let mut at = 0;
+    while at < all.len() {
+        (all[at].verb.access, all[at].verb.is_inline) = (access, true);
+        at += 1;
+    }
+    all
+}
+
+const fn row(verbs: &'static [OperationHandler<Serve>]) -> Endpoint {
+    Endpoint { path: "{path...}", about: "A path of the plugin.", fields: &[FREE], verbs }
+}
+
+static ROWS: &[Endpoint] =
+    &[row(&operations(AccessRule::Policy)), row(&operations(AccessRule::Sudo)), row(&operations(AccessRule::Open))];
+
+/// Only a request that needs a transaction comes here.
+async fn refuse(_: Call<'_>) -> Result<Response> {
+    Err(Error::invalid("the mount of a plugin cannot filter or limit a list, as the token's policies demand"))
+}
+
+/// The question whether a token may be renewed. The answer is the plugin's new login.
+#[derive(Serialize, Deserialize)]
+struct Renewal {
+    path: String,
+    auth: String,
+}
+
+impl Backend for Host {
+    fn about(&self) -> &'static str {
+        "An external plugin. Plugins are a preview."
+    }
+
+    fn endpoints(&self) -> &'static [Endpoint] {
+        ROWS
+    }
+
+    fn describe(&self) -> Description<'_> {
+        Description { leases: Some(self), logins: Some(self), ..Description::PLAIN }
+    }
+
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
+        Box::pin(async move {
+            let Renewal { path, auth } = decode(question)?;
+            let renewed =
+                self.instance_by_id(&outside.mount_id).await?.renew_login(&path, login::decode(&auth)?).await?;
+            Ok(login::encode(&renewed).into())
+        })
+    }
+}
+
+impl Leases for Host {
+    type Secret = Value;
+
+    async fn revoke(&self, secret: Value, issued: UnixTime, outside: ExternalContext<'_>) -> Result<()> {
+        self.instance_by_id(&outside.mount_id).await?.revoke(&secret, issued).await
+    }
+}
+
+impl Logins for Host {
+    fn renew<'a>(&'a self, call: Call<'a>, remembered: &'a BTreeMap<String, String>) -> BoxResult<'a, RenewalLimits> {
+        Box::pin(ready(renew_login(&call, remembered)))
+    }
+}
+
+fn renew_login(call: &Call<'_>, remembered: &BTreeMap<String, String>) -> Result<RenewalLimits> {
+    let text =
+        |name| remembered.get(name).ok_or_else(|| Error::invalid("the token's login was not imported: log in again"));
+    let path = text(login::PATH)?;
+    let Some(renewed) = call.told.and_then(Value::as_str) else {
+        let mut auth = login::decode(text(login::AUTH)?)?;
+        auth.lifetime.get_or_insert_default().increment =
+            nanos(call.request.duration("increment")?.unwrap_or_default());
+        return Ok(RenewalLimits::with_question(json!(Renewal { path: path.clone(), auth: login::encode(&auth) })));
+    };
+    let login = login::to_login(login::decode(renewed)?, path, Vec::new(), call.now)?;
+    let (ttl, max_ttl, period) = (login.token.ttl, login.token.max_ttl, login.token.period);
+    Ok(RenewalLimits { ttl, max_ttl, period, login: Some(Box::new(login)), question: None })
+}

@@ -1,0 +1,13 @@
+"""Stands in for the API of Nomad. It creates each token."""
+
+import json
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_PUT(self) -> None:
+        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n" + json.dumps(request | {"AccessorID": "accessor", "SecretID": "secret"}).encode())
+
+
+HTTPServer(("127.0.0.1", 4646), Handler).serve_forever()
