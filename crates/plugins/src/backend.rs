@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::future::ready;
 
+use prost::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::request::nanos;
+use crate::request::{client_connection, nanos};
+use crate::wire::backend::Connection;
 use crate::{Host, login};
 use holdfast_backend::endpoint::{Endpoint, Serve, serve};
 use holdfast_backend::fields::FREE;
@@ -53,6 +55,8 @@ async fn refuse(_: Call<'_>) -> Result<Response> {
 struct Renewal {
     path: String,
     auth: String,
+    /// Encoded. A plugin may bind its tokens to an address or a certificate.
+    connection: Vec<u8>,
 }
 
 impl Backend for Host {
@@ -70,9 +74,9 @@ impl Backend for Host {
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(async move {
-            let Renewal { path, auth } = decode(question)?;
-            let renewed =
-                self.instance_by_id(&outside.mount_id).await?.renew_login(&path, login::decode(&auth)?).await?;
+            let Renewal { path, auth, connection } = decode(question)?;
+            let (auth, connection) = (login::decode(&auth)?, Connection::decode(connection.as_slice()).ok());
+            let renewed = self.instance_by_id(&outside.mount_id).await?.renew_login(&path, auth, connection).await?;
             Ok(login::encode(&renewed).into())
         })
     }
@@ -100,7 +104,8 @@ fn renew_login(call: &Call<'_>, remembered: &BTreeMap<String, String>) -> Result
         let mut auth = login::decode(text(login::AUTH)?)?;
         auth.lifetime.get_or_insert_default().increment =
             nanos(call.request.duration("increment")?.unwrap_or_default());
-        return Ok(RenewalLimits::with_question(json!(Renewal { path: path.clone(), auth: login::encode(&auth) })));
+        let (auth, connection) = (login::encode(&auth), client_connection(call.request).encode_to_vec());
+        return Ok(RenewalLimits::with_question(json!(Renewal { path: path.clone(), auth, connection })));
     };
     let login = login::to_login(login::decode(renewed)?, path, Vec::new(), call.now)?;
     let (ttl, max_ttl, period) = (login.token.ttl, login.token.max_ttl, login.token.period);

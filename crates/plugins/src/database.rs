@@ -54,11 +54,11 @@ impl Databases {
         Ok(database)
     }
 
-    /// Kills the processes of one plugin, or all. Returns their number.
-    pub fn end(&self, plugin: Option<&str>) -> usize {
+    /// Takes the processes of one plugin, or all, from their connections. The next request starts another.
+    pub fn take(&self, plugin: Option<&str>) -> Vec<Process> {
         let all: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
         let chosen = all.iter().filter(|database| plugin.is_none_or(|plugin| database.plugin == plugin));
-        chosen.filter_map(|database| database.process.lock().take()).count()
+        chosen.filter_map(|database| database.process.lock().take()).collect()
     }
 }
 
@@ -68,7 +68,7 @@ impl PluginDatabase for Database {
     }
 
     fn is_running(&self) -> bool {
-        self.client.is_running()
+        self.process.lock().is_some() && self.client.is_running()
     }
 
     fn change<'a>(&'a self, change: UserChange<'a>) -> BoxResult<'a, String> {

@@ -16,7 +16,8 @@ use crate::response::{
 };
 use crate::storage::{Claim, Storage};
 use crate::wire::backend::{
-    Auth, ExistenceReply, InitializeReply, Request, RequestArguments, RequestReply, Setup, SpecialPathsReply,
+    Auth, Connection, ExistenceReply, InitializeReply, Request, RequestArguments, RequestReply, Setup,
+    SpecialPathsReply,
 };
 use crate::wire::{Number, Text};
 use holdfast_backend::intent::decode;
@@ -32,7 +33,7 @@ use holdfast_node::mounts::table::{Mount, MountClass};
 const SPECIAL_PATHS_MAX: usize = 256;
 
 /// Time for the open requests, and then for the plugin's cleanup.
-const STOP_DEADLINE: Duration = Duration::from_secs(5);
+pub(crate) const STOP_DEADLINE: Duration = Duration::from_secs(5);
 
 pub(crate) struct Instance {
     /// As it was at the start.
@@ -116,8 +117,8 @@ impl Instance {
             tokio::time::timeout(STOP_DEADLINE, self.client.channel.call::<(), ()>("/pb.Backend/Cleanup", ())).await;
     }
 
-    pub async fn renew_login(&self, path: &str, auth: Auth) -> Result<Auth> {
-        let request = Request { auth: Some(auth), ..internal_request(&self.mount, "renew", path) };
+    pub async fn renew_login(&self, path: &str, auth: Auth, connection: Option<Connection>) -> Result<Auth> {
+        let request = Request { auth: Some(auth), connection, ..internal_request(&self.mount, "renew", path) };
         let renewed = split_reply(self.send(request).await?, true)?.and_then(|success| success.response.auth);
         renewed.ok_or_else(|| Error::invalid("the plugin did not renew the token"))
     }

@@ -64,7 +64,7 @@ struct EndOfTerm<'a>(&'a Host);
 impl Drop for EndOfTerm<'_> {
     fn drop(&mut self) {
         self.0.supervisor.clear();
-        self.0.databases.end(None);
+        drop(self.0.databases.take(None));
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::wire::Texts;
 use crate::wire::backend::{Certificate, Chain, Connection, Request, TlsState, Wrapping};
-use holdfast_backend::logical::Operation;
+use holdfast_backend::logical::{self, Operation};
 use holdfast_core::request::plugin::PluginCall;
 use holdfast_node::mounts::table::{Mount, TuneValue};
 
@@ -60,19 +60,23 @@ pub(crate) fn client_request(call: PluginCall<'_>) -> Request {
         let value = request.headers.get(&name.to_ascii_lowercase())?;
         Some((canonical_header(name), Texts { texts: vec![value.clone()] }))
     });
-    let client = &request.client;
-    let certificates: Vec<_> =
-        client.certificates.iter().map(|der| Certificate { der: Bytes::copy_from_slice(der) }).collect();
-    let tls = (!certificates.is_empty())
-        .then_some(TlsState { is_complete: true, client_chain: Some(Chain { certificates }) });
     Request {
         id: request.id.clone(),
         headers: passed.collect(),
         wrapping: request.requested_wrap_ttl().map(|ttl| Wrapping { ttl: nanos(ttl) }),
         is_open: caller.is_none(),
-        connection: Some(Connection { address: client.address.to_string(), tls, port: client.port.into() }),
+        connection: Some(client_connection(request)),
         ..sent
     }
+}
+
+pub(crate) fn client_connection(request: &logical::Request) -> Connection {
+    let client = &request.client;
+    let certificates: Vec<_> =
+        client.certificates.iter().map(|der| Certificate { der: Bytes::copy_from_slice(der) }).collect();
+    let tls = (!certificates.is_empty())
+        .then_some(TlsState { is_complete: true, client_chain: Some(Chain { certificates }) });
+    Connection { address: client.address.to_string(), tls, port: client.port.into() }
 }
 
 pub(crate) fn tuned_names<'a>(mount: &'a Mount, setting: &str) -> &'a [String] {

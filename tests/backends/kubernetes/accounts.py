@@ -79,7 +79,12 @@ class Kubernetes(TokenService):
         mount.call("POST", "roles/app", role | {"generated_role_rules": "", "kubernetes_role_name": "reader", "kubernetes_role_type": "clusterrole"})
         for namespace in "default", "missing":
             assert not attempt(lambda namespace=namespace: mount.call("POST", "creds/app", {"kubernetes_namespace": namespace}))
-        answer = mount.call("POST", "creds/app", {"kubernetes_namespace": "shop", "cluster_role_binding": True})
+        selected = mount.call("POST", "creds/app", {"kubernetes_namespace": "shop"})
+        harness.cluster.call("POST", "sys/leases/revoke", {"lease_id": selected["lease_id"], "sync": True})
+        everywhere = {"kubernetes_namespace": "shop", "cluster_role_binding": True}
+        assert not attempt(lambda: mount.call("POST", "creds/app", everywhere)), "a client has left the role's namespaces"
+        mount.call("POST", "roles/app", {"allowed_kubernetes_namespaces": "*"})
+        answer = mount.call("POST", "creds/app", everywhere)
         wait_for("the rights", lambda: self.send("GET", "/api/v1/pods", token=answer["data"]["service_account_token"])[0] == 200)
         harness.cluster.call("POST", "sys/leases/revoke", {"lease_id": answer["lease_id"], "sync": True})
         assert not mount.usernames()

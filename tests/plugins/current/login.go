@@ -32,11 +32,14 @@ func logIn(_ context.Context, request *logical.Request, data *framework.FieldDat
 		GroupAliases: []*logical.Alias{{Name: "staff"}},
 		LeaseOptions: logical.LeaseOptions{TTL: time.Hour, MaxTTL: 5 * time.Hour, Renewable: name != "guest"},
 	}
+	if request.Data["has_left"] == true {
+		auth.GroupAliases = nil
+	}
 	return &logical.Response{Auth: auth}, nil
 }
 
 func renewLogin(_ context.Context, request *logical.Request, _ *framework.FieldData) (*logical.Response, error) {
-	if err := report("renew-login", request.Auth.InternalData); err != nil {
+	if err := report("renew-login", fields{"data": request.Auth.InternalData, "address": request.Connection.RemoteAddr}); err != nil {
 		return logical.ErrorResponse(err.Error()), nil
 	}
 	request.Auth.TTL, request.Auth.MaxTTL = 2*time.Hour, 5*time.Hour

@@ -58,6 +58,19 @@ def check_confinement(world: World) -> None:
     assert reached[0] >= {"hosts", "data", "configuration", "environment", "variable"} and reached[1] - {"signal"} == {"hosts"}, reached
 
 
+def check_replaced_readable_file(world: World) -> None:
+    server, allowed, staged = world.holdfast(), world.folder / "allowed", world.folder / "staged"
+    allowed.write_text("first")
+    server.cluster.settings += f'\nplugin_readable_paths = ["{allowed}"]'
+    start(server)
+    assert "allowed" in server.write("engine/probe", allowed=str(allowed))["data"]["reached"]
+    pid = process_id(server)
+    staged.write_text("second")
+    staged.rename(allowed)
+    wait_for("a new process", lambda: process_id(server) != pid)
+    assert "allowed" in server.write("engine/probe", allowed=str(allowed))["data"]["reached"]
+
+
 def check_changed_file(world: World) -> None:
     server = start(world.holdfast())
     program, changed = server.plugins / "current", server.plugins / "changed"

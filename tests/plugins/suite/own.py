@@ -146,6 +146,34 @@ def check_guards(world: World) -> None:
     wait_for("the revocation at a disabled mount", lambda: server.witness.count("revoke", "ticket/a"))
 
 
+def check_renewal_adds_no_group(world: World) -> None:
+    server = world.holdfast()
+    server.cluster.initialize()
+    server.mount_own()
+    group = server.write("identity/group", name="staff", type="external", policies="office")["data"]["id"]
+    server.write("identity/group-alias", name="staff", canonical_id=group, mount_accessor=server.read("sys/auth/login")["data"]["accessor"])
+    token = server.write("auth/login/login/ada", password="right")["auth"]["client_token"]
+    for members in 1, 0:
+        assert server.send("POST", "auth/token/renew-self", {}, token).status == 200
+        assert len(server.read("identity/group/name/staff")["data"]["member_entity_ids"] or []) == members
+        server.write("auth/login/login/ada", password="right", has_left=True)
+
+
+def check_database_settings(world: World) -> None:
+    server = world.holdfast()
+    server.cluster.initialize()
+    server.mount_own()
+    server.register("database", "renamed")
+    server.write("database/config/main", plugin_name="renamed")
+    assert server.read("database/config/main")["data"]["connection_details"]["cluster"] == "a"
+    for url in "admin/first@host", "Server=host;PWD=first;":
+        server.write("database/config/main", connection_url=url)
+        assert "first" not in str(server.read("database/config/main"))
+        assert server.send("POST", "database/rotate-root/main", {}).status == 400
+    server.write("database/config/keyed", plugin_name="renamed", username="admin", verify_connection=False)
+    assert server.send("POST", "database/rotate-root/keyed", {}).status == 400 and server.witness.passwords == {"admin": "first"}
+
+
 def check_move_from_vault(world: World) -> None:
     old, new = world.vault(), world.holdfast()
     old.cluster.initialize()

@@ -43,6 +43,7 @@ const WRITE_ONLY: &[Field] = &[
 ];
 const TOKEN: Field = Field::new("token", FieldKind::Text, "A token of Consul with `acl = \"write\"`. Never returned.")
     .required_with("missing token: run `consul acl bootstrap` if Consul has none yet")
+    .trimmed()
     .secret();
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[

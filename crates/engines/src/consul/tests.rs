@@ -8,7 +8,7 @@ use holdfast_outbound::testing::{FakeWebServer, make_response};
 
 fn mount(role: Value) -> TestMount<Consul> {
     let mut mount = TestMount::new(Consul);
-    mount.update("config/access", json!({ "address": "consul.test", "token": "sesame" })).unwrap();
+    mount.update("config/access", json!({ "address": "consul.test", "token": "sesame\n" })).unwrap();
     mount.update("roles/app", role).unwrap();
     mount
 }

@@ -371,7 +371,8 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     let given_version = request.text("plugin_version")?;
     let or = |field: &str, before: String| Ok::<_, Error>(request.text(field)?.unwrap_or(before));
     // The settings of a plugin may be secrets that another kind would show.
-    let mut other = if before.plugin_version == was_plugin { before.other } else { Map::new() };
+    let keeps_settings = before.plugin_version.is_none() || kind.protocol == Protocol::Plugin;
+    let mut other = if keeps_settings { before.other } else { Map::new() };
     for field in SHOWN_ONLY {
         if let Some(value) = request.data.get(*field) {
             other.insert((*field).to_string(), value.clone());

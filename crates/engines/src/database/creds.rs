@@ -125,6 +125,11 @@ pub(super) async fn rotate_root(mut call: Call<'_>, name: &str) -> Result<Effect
     if connection.username.is_empty() {
         return Err(Error::invalid("unable to rotate root credentials: no username in configuration"));
     }
+    if connection.plugin_version.is_some() && !plugin::uses_password(&connection, &root.password) {
+        return Err(Error::invalid(
+            "unable to rotate root credentials: the connection does not use the field password",
+        ));
+    }
     if !connection.has_password_placeholder() {
         let text =
             "unable to rotate root credentials: connection_url must have {{password}} where the password belongs";

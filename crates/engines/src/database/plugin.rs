@@ -50,12 +50,25 @@ pub(super) fn shown_details(connection: &Connection) -> Map<String, Value> {
     let mut details = details(connection, "");
     let is_secret = |name: &str| SECRET_WORDS.iter().any(|word| name.to_lowercase().contains(word));
     details.retain(|name, value| !is_secret(name) && !value.to_string().contains("PRIVATE KEY"));
-    for url in details.iter_mut().filter(|(name, _)| name.ends_with("url")).map(|(_, url)| url) {
-        if let Value::String(text) = url {
-            *text = super::redact_url(text);
+    for (name, value) in details.iter_mut().filter(|(name, _)| name.ends_with("url")) {
+        if has_inline_password(name, value) {
+            *value = "xxxxx".into();
+        } else if let Value::String(url) = value {
+            *url = super::redact_url(url);
         }
     }
     details
+}
+
+/// Each database has its own syntax, such as `user/password@host` or `PWD=password;`.
+fn has_inline_password(name: &str, value: &Value) -> bool {
+    let url = value.as_str().filter(|_| name.ends_with("url")).unwrap_or_default().to_lowercase();
+    !url.contains("{{password}}") && ["@", "password", "pwd"].iter().any(|mark| url.contains(mark))
+}
+
+/// Returns whether the plugin logs in with the stored password, and not with a key or with a password in its URL.
+pub(super) fn uses_password(connection: &Connection, password: &str) -> bool {
+    !password.is_empty() && !connection.other.iter().any(|(name, value)| has_inline_password(name, value))
 }
 
 pub(super) fn details(connection: &Connection, password: &str) -> Map<String, Value> {

@@ -42,6 +42,12 @@ pub(super) fn apply_fields(connection: &mut Connection, request: &Request) -> Re
     for field in ["host", "port", "tls", "insecure_tls", "ca_cert"] {
         connection.other.extend(request.field(field).map(|value| (field.to_string(), value.clone())));
     }
+    // The general fields of TLS replace their counterparts of an earlier write.
+    for (general, own) in [("tls_skip_verify", "insecure_tls"), ("tls_ca", "ca_cert")] {
+        if let Some(value) = request.field(general).filter(|_| request.field(own).is_none()) {
+            connection.other.insert(own.into(), value.clone());
+        }
+    }
     let stored = Request { data: connection.other.clone(), ..Request::internal("") };
     let (host, port) =
         (stored.required_text("host")?, stored.integer("port")?.filter(|port| (1..=65535).contains(port)));
@@ -51,7 +57,7 @@ pub(super) fn apply_fields(connection: &mut Connection, request: &Request) -> Re
     } else {
         format!("{host}:{port}")
     };
-    connection.tls_skip_verify |= stored.flag("insecure_tls")?.unwrap_or_default();
+    connection.tls_skip_verify = stored.flag("insecure_tls")?.unwrap_or_default();
     connection.tls_ca = stored.text("ca_cert")?.unwrap_or(std::mem::take(&mut connection.tls_ca));
     stored.flag("tls")?;
     if connection.username.is_empty() { Err(Error::invalid("missing username")) } else { Ok(()) }

@@ -71,6 +71,9 @@ pub(super) async fn begin_creation(call: Call<'_>, name: &str) -> Result<Effect>
     if is_cluster_wide && role.role_kind() != ObjectKind::ClusterRole {
         return Err(Error::invalid("a ClusterRoleBinding cannot ref a Role"));
     }
+    if is_cluster_wide && !listed.iter().any(|allowed| allowed == "*") {
+        return Err(Error::field("cluster_role_binding", "needs a role whose allowed_kubernetes_namespaces is *"));
+    }
     let asked = request.duration("ttl")?.filter(|ttl| !ttl.is_zero()).unwrap_or(role.token_default_ttl);
     let bounds = TtlBounds { default: call.default_lease, max: ttl::min_nonzero(role.token_max_ttl, call.max_lease) };
     let (ttl, warning) = bounds.grant(&TtlRequest { ttl: asked, ..TtlRequest::default() });

@@ -15,7 +15,7 @@ const ADDRESS: Field = Field::new("address", FieldKind::Text, "URL of Nomad's HT
 const NAME_LENGTH: Field =
     Field::new("max_token_name_length", FieldKind::Integer, "Bytes at which the name of a token is cut; default 256.");
 const TOKEN: Field =
-    Field::new("token", FieldKind::Text, "A management token of Nomad. Never returned.").main().secret();
+    Field::new("token", FieldKind::Text, "A management token of Nomad. Never returned.").main().trimmed().secret();
 const ROLE_FIELDS: &[Field] = &[
     Field::new("policies", FieldKind::List, "Names of policies in Nomad, for a client token.").trimmed().main(),
     Field::new("global", FieldKind::Flag, "Whether the tokens work in all regions."),

@@ -124,7 +124,9 @@ impl EntityCache {
             found = store::entity(txn, &other).await?;
         }
         let old = found.filter(|entity| !entity.disabled).ok_or_else(Error::denied)?;
-        let groups = self.groups_after_login(txn, &old, &mount.accessor, groups).await?;
+        let mut groups = self.groups_after_login(txn, &old, &mount.accessor, groups).await?;
+        // Most plugins repeat the groups of the token's login, which a later login may have ended.
+        groups.retain(|id| mount.plugin.is_none() || old.groups.contains(id));
         if groups != old.groups {
             store::change_entity(txn, Some(&old), Some(&Entity { groups, ..old.clone() }));
         }

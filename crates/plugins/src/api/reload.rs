@@ -1,9 +1,11 @@
 //! `sys/plugins/reload`. A built-in plugin has no process, so its reload does nothing.
 
+use futures_util::future::join_all;
 use serde_json::json;
 
 use crate::Plugins;
 use crate::catalog::{PluginKind, built_in_names};
+use crate::instance::STOP_DEADLINE;
 use crate::supervisor::plugin_mounts;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::policy::path::with_trailing_slash;
@@ -48,7 +50,10 @@ async fn by_name(core: &Core, context: &EndpointContext<'_>, kinds: &[PluginKind
             mount.kind == name && !mount.disabling && kinds.contains(&PluginKind::of_class(mount.class))
         });
         if kinds.contains(&PluginKind::Database) {
-            connections = core.feature::<Plugins>().0.databases.end(Some(name));
+            let old = core.feature::<Plugins>().0.databases.take(Some(name));
+            // The user of an interrupted request would have no lease.
+            let _ = tokio::time::timeout(STOP_DEADLINE, join_all(old.iter().map(|it| it.client.drain()))).await;
+            connections = old.len();
         }
     }
     let response = restart(core, context, mounts.iter().map(|mount| &**mount).collect()).await?;

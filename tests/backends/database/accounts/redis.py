@@ -112,3 +112,12 @@ class ValkeyWithTls(Redis):
         self.tls = ssl.create_default_context(cafile=self.folder / "server.crt")
         flags = f"--port 0 --tls-port {self.port} --tls-cert-file server.crt --tls-key-file server.key --tls-auth-clients no"
         self.start_server(f"{os.environ['HOLDFAST_ACCOUNTS']}/valkey-server/bin/valkey-server", *flags.split())
+
+    def check_verification_returns(self, harness: Harness) -> None:
+        mount = harness.mount()
+        for field in "insecure_tls", "tls_skip_verify":
+            mount.call("POST", "config/main", {"ca_cert": "", "insecure_tls": True})
+            mount.revoke(mount.lease())
+            mount.call("POST", "config/main", {field: False, "verify_connection": False})
+            assert not attempt(mount.lease), f"{field}=false has no effect"
+        mount.call("POST", "config/main", {"ca_cert": self.read_file("server.crt")})

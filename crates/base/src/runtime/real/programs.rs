@@ -3,9 +3,9 @@
 
 use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -20,6 +20,9 @@ use crate::limits::PROGRAM_MEMORY_BYTES;
 use crate::runtime::programs::{Program, ProgramSource, ProgramSpec};
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Programs read these files again while they run.
+const RESOLVER_FILES: [&str; 3] = ["/etc/hosts", "/etc/nsswitch.conf", "/etc/resolv.conf"];
 
 pub(super) struct RealPrograms;
 
@@ -51,6 +54,8 @@ impl ProgramSource for RealPrograms {
 fn run(launch: &Launch, [stdout, stderr]: [Stdio; 2], is_wanted: &mpsc::Receiver<()>) -> io::Result<String> {
     let in_folder = |error: io::Error| io::Error::other(format!("{}: {error}", launch.folder.display()));
     fs::DirBuilder::new().mode(0o700).create(&launch.folder).map_err(in_folder)?;
+    let readable = RESOLVER_FILES.map(Path::new).into_iter().chain(launch.spec.readable.iter().map(PathBuf::as_path));
+    let allowed: Vec<_> = readable.map(|path| (path, inode(path))).collect();
     // An upgrade may have replaced the file of this program.
     let mut child = (Command::new("/proc/self/exe").arg(LAUNCH_ARGUMENT).env_clear().process_group(0))
         .stdin(Stdio::piped())
@@ -59,21 +64,32 @@ fn run(launch: &Launch, [stdout, stderr]: [Stdio; 2], is_wanted: &mpsc::Receiver
         .spawn()?;
     // The environment may have secrets, which the command line would show to all users. A launcher that has failed says why.
     let _ = child.stdin.take().map(|mut stdin| stdin.write_all(&serde_json::to_vec(launch)?));
-    let cause = watch(&child, is_wanted);
+    let cause = watch(&child, is_wanted, &allowed);
     // The process is not collected yet, so no other group can have its number.
     let _ = rustix::process::kill_process_group(Pid::from_child(&child), Signal::KILL);
     let status = child.wait()?;
     Ok(cause.unwrap_or_else(|| format!("ended with {status}")))
 }
 
+/// The numbers of a file's device and inode; `None` if it is missing.
+type Inode = Option<(u64, u64)>;
+
+fn inode(path: &Path) -> Inode {
+    fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
+}
+
 /// Returns when the program has ended, or with the reason why it must end.
-fn watch(child: &Child, is_wanted: &mpsc::Receiver<()>) -> Option<String> {
+fn watch(child: &Child, is_wanted: &mpsc::Receiver<()>, allowed: &[(&Path, Inode)]) -> Option<String> {
     use rustix::process::{WaitId, WaitIdOptions, waitid};
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     let statm = PathBuf::from(format!("/proc/{}/statm", child.id()));
     while is_wanted.recv_timeout(WATCH_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
         if !matches!(waitid(WaitId::Pid(Pid::from_child(child)), options), Ok(None)) {
             break;
+        }
+        // Landlock allows an inode, not a name. Only a new process can read a file that has taken the name.
+        if let Some((path, _)) = allowed.iter().find(|(path, old)| inode(path).is_some_and(|new| Some(new) != *old)) {
+            return Some(format!("was stopped, because {} was replaced", path.display()));
         }
         // A limit on the address space would not do: Go reserves far more than it uses.
         let pages = fs::read_to_string(&statm).ok().and_then(|text| text.split(' ').nth(1)?.parse::<usize>().ok());
