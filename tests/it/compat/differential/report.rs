@@ -13,10 +13,12 @@ struct ComparedRequest<'a> {
 
 struct Row<'a> {
     endpoint: &'a Endpoint,
-    requests: usize,
     verdict: &'static str,
     why: Vec<&'a str>,
 }
+
+/// The endpoints of a group, by their verdict and its reasons.
+type Table<'a> = BTreeMap<(&'static str, Vec<&'a str>), Vec<String>>;
 
 pub fn write(book: &Book) -> String {
     let asked: Vec<ComparedRequest> = book.areas.iter().flat_map(|area| list_compared_requests(book, area)).collect();
@@ -48,7 +50,8 @@ pub fn write(book: &Book) -> String {
         }
     }
     write_generated_differences(&mut out, book);
-    let notes = common_reasons(&rows);
+    let tables: Vec<Table> = rows.iter().map(|rows| join_equal_rows(rows)).collect();
+    let notes = common_reasons(&tables);
     out.push_str("\n## Notes\n\nThe tables refer to these common differences from OpenBao.\n\n");
     for (index, why) in notes.iter().enumerate() {
         let _ = writeln!(out, "{}. {why}", index + 1);
@@ -57,14 +60,20 @@ pub fn write(book: &Book) -> String {
         Some(index) => format!("[Note {}](#notes).", index + 1),
         None => why.to_string(),
     };
-    for (group, rows) in book.groups.iter().zip(rows) {
-        let _ = writeln!(out, "\n## {}\n\n| endpoint | verbs | requests | |\n|---|---|---|---|", group.title);
-        for Row { endpoint, requests, verdict, why } in rows {
-            let verbs = endpoint.verbs.replace(' ', ", ");
-            let requests = if requests == 0 { String::new() } else { requests.to_string() };
+    for (group, table) in book.groups.iter().zip(tables) {
+        let _ = writeln!(
+            out,
+            "
+## {}
+
+| endpoints | result |
+|---|---|",
+            group.title
+        );
+        for ((verdict, why), paths) in table {
             let why: Vec<String> = why.into_iter().map(shorten).collect();
             let why = if why.is_empty() { String::new() } else { format!(": {}", why.join(" ")) };
-            let _ = writeln!(out, "| `{}` | {verbs} | {requests} | **{verdict}**{why} |", endpoint.path);
+            let _ = writeln!(out, "| {} | **{verdict}**{why} |", paths.join(", "));
         }
     }
     out.push_str(
@@ -129,10 +138,20 @@ fn affected_endpoints(book: &Book, why: &str) -> String {
     }
 }
 
+fn join_equal_rows<'a>(rows: &[Row<'a>]) -> Table<'a> {
+    let mut table = Table::new();
+    for Row { endpoint, verdict, why } in rows {
+        // Another entry may have the other methods of this path.
+        let verbs = if endpoint.missing.is_some() { format!(" ({})", endpoint.verbs) } else { String::new() };
+        table.entry((*verdict, why.clone())).or_default().push(format!("`{}`{verbs}", endpoint.path));
+    }
+    table
+}
+
 /// Returns the reasons that are printed once, as notes, instead of in each of their rows.
-fn common_reasons<'a>(rows: &[Vec<Row<'a>>]) -> Vec<&'a str> {
+fn common_reasons<'a>(tables: &[Table<'a>]) -> Vec<&'a str> {
     let mut counts = BTreeMap::new();
-    for why in rows.iter().flatten().flat_map(|row| &row.why) {
+    for why in tables.iter().flat_map(Table::keys).flat_map(|(_, why)| why) {
         *counts.entry(*why).or_insert(0) += 1;
     }
     counts.into_iter().filter(|(_, count)| *count >= NOTE_ROWS).map(|(why, _)| why).collect()
@@ -161,7 +180,7 @@ fn row<'a>(asked: &[ComparedRequest<'a>], endpoint: &'a Endpoint) -> Row<'a> {
         (None, None, Some(Kind::Better)) => ("better", reasons(here())),
         (None, None, Some(_)) => ("different", reasons(here())),
     };
-    Row { endpoint, requests: here().count(), verdict, why }
+    Row { endpoint, verdict, why }
 }
 
 /// Returns each reason once.
@@ -175,7 +194,7 @@ const NAMED_ENDPOINTS: usize = 3;
 /// With more endpoints, a difference is general, and examples would mislead.
 const MANY_ENDPOINTS: usize = 100;
 /// A reason of so many rows becomes a note.
-const NOTE_ROWS: usize = 7;
+const NOTE_ROWS: usize = 4;
 
 const VERDICTS: [&str; 5] = ["same", "better", "different", "missing", "only here"];
 
