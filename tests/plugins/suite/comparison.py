@@ -31,6 +31,10 @@ class Transcript:
         self.note(f"{method} {path}", answer.status)
         return answer
 
+    def renew(self, token: str, **body: Json) -> None:
+        # Vault calls the token of a login an orphan everywhere but in this answer.
+        self.note("renewal", self.server.send("POST", "auth/token/renew-self", body, token).body["auth"] | {"orphan": True})
+
 
 def mask(value: Json) -> Json:
     if isinstance(value, dict):

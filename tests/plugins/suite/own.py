@@ -59,8 +59,7 @@ def use_login(run: Transcript) -> None:
     run.status("POST", "auth/login/elsewhere/ada", {"password": "right"})
     token = run.send("POST", "auth/login/login/ada", {"password": "right"}, "")["auth"]["client_token"]
     run.send("GET", "engine/echo/me", token=token)
-    # Vault calls the token of a login an orphan everywhere but in this answer.
-    run.note("renewal", server.send("POST", "auth/token/renew-self", {}, token).body["auth"] | {"orphan": True})
+    run.renew(token)
     server.witness.refused.add("renew-login")
     run.note("refused renewal", server.send("POST", "auth/token/renew-self", {}, token).status >= 400)
     guest = run.send("POST", "auth/login/login/guest", {"password": "right"}, "")["auth"]["client_token"]

@@ -58,7 +58,7 @@ def compare_jwt(world: World) -> None:
         claims = {"sub": "ada", "aud": "app", "team": "blue", "iat": 1700000000, "exp": 4000000000}
         run.send("POST", "auth/outer/login", {"role": "app", "jwt": sign(key, claims | {"aud": "other"})}, "")
         token = run.send("POST", "auth/outer/login", {"role": "app", "jwt": sign(key, claims)}, "")["auth"]["client_token"]
-        run.note("renewal", run.server.send("POST", "auth/token/renew-self", {"increment": 600}, token).body["auth"])
+        run.renew(token, increment=600)
 
     compare(world, script)
 
@@ -87,7 +87,7 @@ def compare_redis(world: World) -> None:
         use = f"AUTH {user['data']['username']} {user['data']['password']}", "GET a", "SET a b"
         assert (answers := ask_redis(*use)).startswith("+OK\n$-1\n-NOPERM"), answers
         run.send("POST", "sys/leases/revoke", {"lease_id": user["lease_id"], "sync": True})
-        assert "WRONGPASS" in ask_redis(*use)
+        assert "WRONGPASS" in ask_redis(use[0])
 
     with subprocess.Popen(["redis-server", "--bind", "127.0.0.1"], cwd=world.folder, stdout=subprocess.DEVNULL) as redis:
         try:
