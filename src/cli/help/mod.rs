@@ -4,6 +4,7 @@ pub mod texts;
 mod texts_governance;
 mod texts_migrate;
 mod texts_namespace;
+mod texts_plugin;
 mod texts_stores;
 
 use clap::ArgAction;

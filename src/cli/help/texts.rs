@@ -3,6 +3,7 @@
 use super::texts_governance::GOVERNANCE;
 use super::texts_migrate::MIGRATE;
 use super::texts_namespace::NAMESPACE;
+use super::texts_plugin::PLUGIN;
 use super::texts_stores::{KV, LEASE, OPERATOR, POLICY, SECRETS};
 
 #[derive(Debug)]
@@ -23,8 +24,10 @@ pub(super) const fn help_entry(
     CommandHelp { path, about, examples }
 }
 
-pub static TEXTS: &[&[CommandHelp]] =
-    &[DATA, AUDIT, AUTH, GOVERNANCE, KV, LEASE, MIGRATE, NAMESPACE, OPERATOR, PKI, POLICY, SECRETS, TOKEN, PROGRAM];
+pub static TEXTS: &[&[CommandHelp]] = &[
+    DATA, AUDIT, AUTH, GOVERNANCE, KV, LEASE, MIGRATE, NAMESPACE, OPERATOR, PKI, PLUGIN, POLICY, SECRETS, TOKEN,
+    PROGRAM,
+];
 
 const DATA: &[CommandHelp] = &[
     help_entry(

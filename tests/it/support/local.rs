@@ -171,7 +171,9 @@ impl LocalNode {
     }
 
     pub async fn unseal_with(&self, share: &str) {
-        assert_eq!(self.write_unauthenticated("sys/unseal", json!({ "key": share })).await["sealed"], false);
+        let status = self.write_unauthenticated("sys/unseal", json!({ "key": share })).await;
+        // A node with other members may answer before its election, and then unseals by itself.
+        assert!(status["sealed"] == false || status["pending"] == true, "{status}");
         while !self.is_active() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

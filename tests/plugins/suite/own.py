@@ -162,6 +162,7 @@ def check_database_settings(world: World) -> None:
     server = world.holdfast()
     server.cluster.initialize()
     server.mount_own()
+    assert server.send("POST", "database/config/main", {"plugin_name": "renamed", "verify_connection": False}).status == 400
     server.register("database", "renamed")
     server.write("database/config/main", plugin_name="renamed")
     assert server.read("database/config/main")["data"]["connection_details"]["cluster"] == "a"

@@ -227,7 +227,7 @@ mod tests {
     use holdfast_backend::import::{FindingKind, Product, Report};
     use holdfast_base::runtime::Entropy;
 
-    const LEFT_OUT: &[&str] = &["config/other", "roles/rsa"];
+    const LEFT_OUT: &[&str] = &["roles/rsa"];
 
     fn examples() -> Vec<Example> {
         Example::all(crate::EXAMPLES, "database/")
@@ -269,9 +269,9 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_whose_connection_is_left_out_is_reported() {
+    fn a_lease_without_its_connection_is_reported() {
         for example in examples() {
-            for (connection, expected) in [("pg", &[][..]), ("other", &["sys/leases/lookup/id"][..])] {
+            for (connection, expected) in [("pg", &[][..]), ("other", &[]), ("gone", &["sys/leases/lookup/id"][..])] {
                 let own = Object::default().with("db_name", connection).with("username", "v-ann");
                 let data = Object::default();
                 let lease = ForeignLease { id: "id", path: "", internal_data: &own, data: &data, expires: UnixTime(0) };

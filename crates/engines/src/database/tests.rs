@@ -67,8 +67,9 @@ fn a_connection_is_verified_before_it_is_stored_and_hides_its_password() {
     }
     let shown = serde_json::to_string(&mount.read("config/main", json!({})).unwrap().data).unwrap();
     assert!(shown.contains("\"root\"") && !shown.contains("sesame"), "{shown}");
-    let unknown = json!({"plugin_name": "oracle", "connection_url": "x", "verify_connection": false});
-    assert!(mount.update("config/x", unknown).is_err());
+    // Only its start shows whether an external plugin exists, and accepts the settings.
+    let external = json!({"plugin_name": "oracle", "connection_url": "x", "verify_connection": false});
+    assert!(matches!(mount.run_for_effect(Operation::Update, "config/x", external), Ok(Effect::Ask(_))));
 }
 
 #[test]
@@ -277,7 +278,6 @@ fn names_and_passwords_follow_the_settings() {
         ("username_template", "it's {{random 8}}"),
         ("username_template", "{{random 64}}"),
         ("password_policy", "none"),
-        ("plugin_name", "oracle"),
         ("rotation_period", "1h"),
         ("rotation_schedule", "0 3 * * *"),
     ] {
