@@ -32,8 +32,7 @@ use holdfast_node::mounts::table::{Mount, MountClass};
 /// Each request to the mount reads them.
 const SPECIAL_PATHS_MAX: usize = 256;
 
-/// Time for the open requests, and then for the plugin's cleanup.
-pub(crate) const STOP_DEADLINE: Duration = Duration::from_secs(5);
+const CLEANUP_DEADLINE: Duration = Duration::from_secs(5);
 
 pub(crate) struct Instance {
     /// As it was at the start.
@@ -112,9 +111,9 @@ impl Instance {
 
     /// Lets the open requests end, and the plugin clean up.
     pub async fn stop(&self) {
-        let _ = tokio::time::timeout(STOP_DEADLINE, self.client.drain()).await;
+        self.client.drain().await;
         let _ =
-            tokio::time::timeout(STOP_DEADLINE, self.client.channel.call::<(), ()>("/pb.Backend/Cleanup", ())).await;
+            tokio::time::timeout(CLEANUP_DEADLINE, self.client.channel.call::<(), ()>("/pb.Backend/Cleanup", ())).await;
     }
 
     pub async fn renew_login(&self, path: &str, auth: Auth, connection: Option<Connection>) -> Result<Auth> {

@@ -35,6 +35,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::plugin::{DatabaseSettings, PluginDatabase, PluginHost};
 use holdfast_backend::{Backend, BoxResult};
 use holdfast_base::records::schema::Kind;
+use holdfast_base::runtime::TaskLock;
 use holdfast_core::api::endpoint::Endpoint;
 use holdfast_core::feature::Feature;
 use holdfast_core::request::plugin::{PluginInstance, PluginRunner};
@@ -56,6 +57,8 @@ struct Host {
     core: OnceLock<WeakCore>,
     supervisor: Arc<Supervisor>,
     databases: Databases,
+    /// The job of a term may end only after the next one has begun.
+    job: TaskLock,
 }
 
 /// Ends what the job of a term has left.
@@ -84,6 +87,7 @@ impl Feature for Plugins {
         }
         let host = Arc::clone(&self.0);
         vec![Box::pin(async move {
+            let _turn = host.job.lock().await;
             let _end = EndOfTerm(&host);
             host.supervisor.run(core).await
         })]

@@ -133,7 +133,7 @@ impl Client {
         wait_for_end(&self.end).await
     }
 
-    /// Waits for the open calls. Later ones are refused.
+    /// Waits for the open calls, each of which has a deadline. Later ones are refused.
     pub async fn drain(&self) {
         let _all = self.permits.acquire_many(CALLS_MAX).await;
         self.permits.close();
@@ -218,7 +218,7 @@ fn program_spec(core: &Core, kind: PluginKind, registration: &Registration) -> R
 
 async fn connect(runtime: &Runtime, name: &str, spec: ProgramSpec, own: &Identity) -> io::Result<Process> {
     let shares_key = !spec.env.contains_key("PLUGIN_CLIENT_CERT");
-    let Program { stdout, stderr, folder, net, end: exit } = runtime.programs.start(spec).await?;
+    let Program { stdout, stderr, folder, net, end: exit, replaced_file } = runtime.programs.start(spec).await?;
     let (mut tasks, end, last_line) = (Tasks::default(), watch::Sender::new(None), Arc::new(Mutex::default()));
     let log = output::forward(stderr, name.to_string(), runtime.clock.clone(), Arc::clone(&last_line));
     let (ended, mut stdout) = (end.clone(), BufReader::new(stdout));
@@ -242,6 +242,12 @@ async fn connect(runtime: &Runtime, name: &str, spec: ProgramSpec, own: &Identit
         stream::iter(printed).flatten().count().await
     });
     let client = Arc::new(Client { channel, permits: Semaphore::new(CALLS_MAX as usize), end });
+    let outdated = Arc::clone(&client);
+    tasks.spawn(async move {
+        let file = replaced_file.await;
+        outdated.drain().await;
+        outdated.end(format!("was stopped, because {} was replaced", file.display()));
+    });
     Ok(Process { client, tls, folder, net, tasks })
 }
 

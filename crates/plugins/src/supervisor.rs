@@ -178,7 +178,11 @@ impl Supervisor {
                         biased;
                         reason = watch_instance(&core, &instance) => reason,
                         () = self.wait_for_restart(&uuid, generation) => {
-                            instance.stop().await;
+                            tokio::select! {
+                                biased;
+                                () = instance.stop() => {}
+                                _ = watch_instance(&core, &instance) => {}
+                            }
                             continue;
                         }
                     };

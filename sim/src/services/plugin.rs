@@ -77,7 +77,7 @@ fn start(runtime: Runtime, spec: &ProgramSpec) -> io::Result<Program> {
         }
     });
     let (stdout, stderr) = (Box::new(Cursor::new(greeting)), Box::new(tokio::io::empty()));
-    Ok(Program { stdout, stderr, folder: FOLDER.into(), net, end })
+    Ok(Program { stdout, stderr, folder: FOLDER.into(), net, end, replaced_file: Box::pin(std::future::pending()) })
 }
 
 struct Instance {

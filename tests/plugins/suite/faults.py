@@ -4,7 +4,7 @@ import os
 import signal
 import threading
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 from service import wait_for
@@ -48,6 +48,26 @@ def interrupt_request(server: Server, fault: Callable[[], None]) -> Answer:
     return answer
 
 
+def finish_request(server: Server, change: Callable[[], object]) -> Answer:
+    """Makes the change while the plugin has a request, which goes on once later requests have to wait for it."""
+    hold = server.witness.holds.setdefault("ticket/slow", threading.Event())
+    with ThreadPoolExecutor(3) as pool:
+        request = pool.submit(server.send, "GET", "engine/ticket/slow")
+        wait_for("the request", lambda: server.witness.count("issue", "ticket/slow"))
+        pool.submit(change)
+        wait_for("the stop to begin", lambda: wait([pool.submit(server.send, "GET", "engine/probe")], timeout=1).not_done)
+        hold.set()
+        return request.result()
+
+
+def check_reload_during_request(world: World) -> None:
+    server = start(world.holdfast())
+    answer = finish_request(server, lambda: server.write("sys/plugins/reload/backend", mounts="engine"))
+    process_id(server)
+    server.write("sys/leases/revoke", lease_id=answer.body["lease_id"], sync=True)
+    assert server.witness.count("revoke", "ticket/slow") == 1
+
+
 def check_confinement(world: World) -> None:
     reached = []
     for server in start(world.vault()), start(world.holdfast()):
@@ -66,7 +86,7 @@ def check_replaced_readable_file(world: World) -> None:
     assert "allowed" in server.write("engine/probe", allowed=str(allowed))["data"]["reached"]
     pid = process_id(server)
     staged.write_text("second")
-    staged.rename(allowed)
+    assert finish_request(server, lambda: staged.rename(allowed)).status == 200
     wait_for("a new process", lambda: process_id(server) != pid)
     assert "allowed" in server.write("engine/probe", allowed=str(allowed))["data"]["reached"]
 

@@ -166,6 +166,9 @@ def check_database_settings(world: World) -> None:
     server.register("database", "renamed")
     server.write("database/config/main", plugin_name="renamed")
     assert server.read("database/config/main")["data"]["connection_details"]["cluster"] == "a"
+    harmless = {"connection_url": "{{username}}@account/db", "public_key": "a", "keyspace": "b"}
+    server.write("database/config/main", **harmless)
+    assert server.read("database/config/main")["data"]["connection_details"].items() >= harmless.items()
     for url in "admin/first@host", "Server=host;PWD=first;":
         server.write("database/config/main", connection_url=url)
         assert "first" not in str(server.read("database/config/main"))

@@ -10,6 +10,7 @@ const SYNONYMS: &[&[&str]] = &[
     &["bound_service_accounts", "service_accounts"],
     &["bound_zones", "bound_zone"],
     &["canonical_id", "entity_id"],
+    &["consul_policies", "policies"],
     &["hash_algorithm", "algorithm"],
     &["paths", "path"],
     &["policy", "rules"],

@@ -38,6 +38,8 @@ pub struct Program {
     pub net: Network,
     /// Waits for the program's end, and describes it. The program is killed if this is dropped.
     pub end: BoxFuture<'static, String>,
+    /// Returns when a file that the program may read was replaced. Only a new process can read the new file.
+    pub replaced_file: BoxFuture<'static, PathBuf>,
 }
 
 pub trait ProgramSource: Send + Sync + 'static {

@@ -127,8 +127,10 @@ impl Core {
             Ok(done) => return Ok(done),
             Err(error) => error,
         };
-        // The client never gets the secret, so it may end even if its lease was committed after all.
+        // The client never gets the secret, so it may end even if its lease was committed after all. A move of the mount has
+        // replaced the instance.
         if let Some(lease) = &answer.lease
+            && let instance = self.plugin_instance(mount).await.unwrap_or(instance)
             && let Err(failure) = instance.revoke(&lease.secret, self.lease_time()).await
         {
             mark("plugin-secret-without-lease");

@@ -36,6 +36,8 @@ const OWN_FIELDS: &str = "* name plugin_name plugin_version allowed_roles verify
 /// A read leaves out each setting whose name has one of these words.
 const SECRET_WORDS: [&str; 6] = ["password", "secret", "token", "key", "pem_", "service_account"];
 
+const PUBLIC_SETTINGS: [&str; 2] = ["keyspace", "public_key"];
+
 /// Users that a rollback on this node can still find.
 const RECENT_USERS: usize = 1024;
 
@@ -49,7 +51,9 @@ pub(super) fn apply_fields(connection: &mut Connection, request: &Request) {
 pub(super) fn shown_details(connection: &Connection) -> Map<String, Value> {
     let mut details = details(connection, "");
     let is_secret = |name: &str| SECRET_WORDS.iter().any(|word| name.to_lowercase().contains(word));
-    details.retain(|name, value| !is_secret(name) && !value.to_string().contains("PRIVATE KEY"));
+    details.retain(|name, value| {
+        (PUBLIC_SETTINGS.contains(&name.as_str()) || !is_secret(name)) && !value.to_string().contains("PRIVATE KEY")
+    });
     for (name, value) in details.iter_mut().filter(|(name, _)| name.ends_with("url")) {
         if has_inline_password(name, value) {
             *value = "xxxxx".into();
@@ -63,7 +67,8 @@ pub(super) fn shown_details(connection: &Connection) -> Map<String, Value> {
 /// Each database has its own syntax, such as `user/password@host` or `PWD=password;`.
 fn has_inline_password(name: &str, value: &Value) -> bool {
     let url = value.as_str().filter(|_| name.ends_with("url")).unwrap_or_default().to_lowercase();
-    !url.contains("{{password}}") && ["@", "password", "pwd"].iter().any(|mark| url.contains(mark))
+    let login = url.rsplit_once('@').map_or("", |(start, _)| start.split_once("://").map_or(start, |(_, login)| login));
+    !url.contains("{{password}}") && (login.contains([':', '/']) || url.contains("password") || url.contains("pwd"))
 }
 
 /// Returns whether the plugin logs in with the stored password, and not with a key or with a password in its URL.

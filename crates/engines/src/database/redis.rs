@@ -73,13 +73,16 @@ pub(super) fn servers(connection: &Connection) -> Servers {
 
 /// Returns the ACL rules of creation statements: JSON lists, or words.
 pub(super) fn parse_rules(statements: &[String]) -> Result<Vec<String>> {
+    if statements.iter().all(|text| text.trim().is_empty()) {
+        return Ok(DEFAULT_RULES.map(String::from).into());
+    }
     let statements: Vec<String> = statements.iter().flat_map(|text| decode_statements(text)).collect();
     let rules: Vec<String> = statements.iter().flat_map(|text| text.split_whitespace()).map(String::from).collect();
     let sets_login = |rule: &&String| rule.starts_with(['>', '<', '#', '!']) || rule.eq_ignore_ascii_case("nopass");
     if rules.iter().any(|rule| sets_login(&rule)) {
         return Err(Error::field("creation_statements", "a rule must not add a password or remove the need for one"));
     }
-    Ok(if rules.is_empty() { DEFAULT_RULES.map(String::from).into() } else { rules })
+    Ok(rules)
 }
 
 #[derive(Clone, Copy)]
@@ -249,6 +252,7 @@ mod tests {
             [parse(r#"["~a:*", "+get"]"#), parse("~a:* +get"), parse("")],
             ["~a:*,+get", "~a:*,+get", "~*,+@read"].map(|it| Ok(it.into()))
         );
+        assert_eq!(parse("[]"), Ok(String::new()));
         for rule in ["+get NoPass", r#"[">known"]"#, "#00"] {
             assert!(parse(rule).is_err(), "{rule}");
         }

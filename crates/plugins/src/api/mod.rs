@@ -85,7 +85,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "plugins/pins/{type}/{name}",
         about: "The version of a plugin that all its mounts and connections run after a reload.",
-        fields: &[TYPE, NAME, VERSION.required()],
+        fields: &[TYPE, NAME, VERSION.main()],
         verbs: &[
             read("Returns the pinned version.", serve!(registrations::read_pin))
                 .with_response_fields(&[TYPE, NAME, VERSION]),

@@ -211,7 +211,8 @@ pub(super) async fn read_pin(_: &Core, context: &mut EndpointContext<'_>) -> Res
 }
 
 pub(super) async fn pin(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let ((kind, name), version) = (named_plugin(context)?, requested_version(context.request)?);
+    let (kind, name) = named_plugin(context)?;
+    let version = canonical_version(&context.request.required_text("version")?)?;
     let plugin = catalog::load_stored(context.txn, kind, name).await?;
     if !plugin.versions.contains_key(&version) && !catalog::declared(core, kind, name).contains_key(&version) {
         return Err(catalog::not_found_error(name, &version));

@@ -5,7 +5,6 @@ use serde_json::json;
 
 use crate::Plugins;
 use crate::catalog::{PluginKind, built_in_names};
-use crate::instance::STOP_DEADLINE;
 use crate::supervisor::plugin_mounts;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::policy::path::with_trailing_slash;
@@ -52,7 +51,7 @@ async fn by_name(core: &Core, context: &EndpointContext<'_>, kinds: &[PluginKind
         if kinds.contains(&PluginKind::Database) {
             let old = core.feature::<Plugins>().0.databases.take(Some(name));
             // The user of an interrupted request would have no lease.
-            let _ = tokio::time::timeout(STOP_DEADLINE, join_all(old.iter().map(|it| it.client.drain()))).await;
+            join_all(old.iter().map(|process| process.client.drain())).await;
             connections = old.len();
         }
     }

@@ -95,6 +95,9 @@ class Redis(Service):
         for rules in '["+get", "nopass"]', '["+no-such-command"]':
             mount.call("POST", "roles/app", {"creation_statements": rules})
             assert not attempt(mount.lease) and not mount.usernames(), rules
+        mount.call("POST", "roles/app", {"creation_statements": "[]"})
+        assert not harness.accepts((lease := mount.lease()).account), "an empty list grants something"
+        mount.revoke(lease)
         mount.write(mount.role, Write("config/main", {"username_template": mount.admin.username}))
         assert not attempt(mount.lease) and harness.accepts(mount.admin), "a request has taken over an existing user"
 

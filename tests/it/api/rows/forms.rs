@@ -90,7 +90,13 @@ async fn the_document_of_all_mounts_has_no_defaults() {
 #[test]
 fn marks_name_rows_that_exist() {
     let (places, mut faults) = (list_mounted_endpoints(), Vec::new());
-    let has_row = |path: &str, operation| places.iter().any(|place| place.pattern() == path && place.has(operation));
+    let has_row = |path: &str, operation| {
+        places.iter().filter(|place| place.has(operation)).any(|place| {
+            let mut choices = place.row.fields.iter().flat_map(|field| field.values.iter().map(|it| (field.name, it)));
+            let pattern = place.pattern();
+            pattern == path || choices.any(|(name, value)| pattern.replace(&format!("{{{name}}}"), value) == path)
+        })
+    };
     for place in &places {
         let in_mount =
             |path: &str| path.strip_prefix('/').map_or_else(|| format!("{}{path}", place.mount), String::from);

@@ -169,7 +169,8 @@ async fn an_option_is_obeyed_or_refused() {
                 let is_user_data = writes && is_in_place && declared("*").is_some();
                 // Such a field gets the warning about unknown fields.
                 let is_harmless = selects && field.is_none() && is_in_place && (reads || writes);
-                let is_known = field.is_some() && (writes || reads && selects) || reads && name == "read_snapshot_id";
+                let is_known = field.is_some_and(|field| writes || reads && selects || field.selects_deletion)
+                    || reads && name == "read_snapshot_id";
                 let text = field.and_then(|field| field.values.first().copied()).unwrap_or(text);
                 for text in [text, ""] {
                     let sent = request(&server, place, operation, (name, Some(json!(text))), is_in_query);

@@ -35,8 +35,9 @@ impl ProgramSource for RealPrograms {
             let launch = Launch { spec, folder: folder.clone(), server: std::process::id() };
             let ((stdout, stdout_end), (stderr, stderr_end)) = (io::pipe()?, io::pipe()?);
             let ((keep_running, is_wanted), (report_end, ended)) = (mpsc::channel::<()>(), oneshot::channel());
+            let (report_file, mut replaced) = tokio::sync::mpsc::channel(1);
             std::thread::Builder::new().name("program".into()).spawn(move || {
-                let end = run(&launch, [stdout_end.into(), stderr_end.into()], &is_wanted);
+                let end = run(&launch, [stdout_end.into(), stderr_end.into()], &is_wanted, &report_file);
                 let _ = fs::remove_dir_all(&launch.folder);
                 let _ = report_end.send(end.unwrap_or_else(|error| format!("could not start: {error}")));
             })?;
@@ -46,12 +47,23 @@ impl ProgramSource for RealPrograms {
             });
             let stdout = Box::new(pipe::Receiver::from_owned_fd(stdout.into())?);
             let stderr = Box::new(pipe::Receiver::from_owned_fd(stderr.into())?);
-            Ok(Program { stdout, stderr, folder, net: super::network(), end })
+            let replaced_file = Box::pin(async move {
+                match replaced.recv().await {
+                    Some(path) => path,
+                    None => std::future::pending().await,
+                }
+            });
+            Ok(Program { stdout, stderr, folder, net: super::network(), end, replaced_file })
         })
     }
 }
 
-fn run(launch: &Launch, [stdout, stderr]: [Stdio; 2], is_wanted: &mpsc::Receiver<()>) -> io::Result<String> {
+fn run(
+    launch: &Launch,
+    [stdout, stderr]: [Stdio; 2],
+    is_wanted: &mpsc::Receiver<()>,
+    replaced: &tokio::sync::mpsc::Sender<PathBuf>,
+) -> io::Result<String> {
     let in_folder = |error: io::Error| io::Error::other(format!("{}: {error}", launch.folder.display()));
     fs::DirBuilder::new().mode(0o700).create(&launch.folder).map_err(in_folder)?;
     let readable = RESOLVER_FILES.map(Path::new).into_iter().chain(launch.spec.readable.iter().map(PathBuf::as_path));
@@ -64,22 +76,24 @@ fn run(launch: &Launch, [stdout, stderr]: [Stdio; 2], is_wanted: &mpsc::Receiver
         .spawn()?;
     // The environment may have secrets, which the command line would show to all users. A launcher that has failed says why.
     let _ = child.stdin.take().map(|mut stdin| stdin.write_all(&serde_json::to_vec(launch)?));
-    let cause = watch(&child, is_wanted, &allowed);
+    let cause = watch(&child, is_wanted, || {
+        // Landlock allows an inode, not a name.
+        if let Some((path, _)) = allowed.iter().find(|(path, old)| inode(path).is_some_and(|new| Some(new) != *old)) {
+            let _ = replaced.try_send(path.to_path_buf());
+        }
+    });
     // The process is not collected yet, so no other group can have its number.
     let _ = rustix::process::kill_process_group(Pid::from_child(&child), Signal::KILL);
     let status = child.wait()?;
     Ok(cause.unwrap_or_else(|| format!("ended with {status}")))
 }
 
-/// The numbers of a file's device and inode; `None` if it is missing.
-type Inode = Option<(u64, u64)>;
-
-fn inode(path: &Path) -> Inode {
+fn inode(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
 }
 
 /// Returns when the program has ended, or with the reason why it must end.
-fn watch(child: &Child, is_wanted: &mpsc::Receiver<()>, allowed: &[(&Path, Inode)]) -> Option<String> {
+fn watch(child: &Child, is_wanted: &mpsc::Receiver<()>, check_files: impl Fn()) -> Option<String> {
     use rustix::process::{WaitId, WaitIdOptions, waitid};
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     let statm = PathBuf::from(format!("/proc/{}/statm", child.id()));
@@ -87,10 +101,7 @@ fn watch(child: &Child, is_wanted: &mpsc::Receiver<()>, allowed: &[(&Path, Inode
         if !matches!(waitid(WaitId::Pid(Pid::from_child(child)), options), Ok(None)) {
             break;
         }
-        // Landlock allows an inode, not a name. Only a new process can read a file that has taken the name.
-        if let Some((path, _)) = allowed.iter().find(|(path, old)| inode(path).is_some_and(|new| Some(new) != *old)) {
-            return Some(format!("was stopped, because {} was replaced", path.display()));
-        }
+        check_files();
         // A limit on the address space would not do: Go reserves far more than it uses.
         let pages = fs::read_to_string(&statm).ok().and_then(|text| text.split(' ').nth(1)?.parse::<usize>().ok());
         if pages.is_some_and(|pages| pages * rustix::param::page_size() > PROGRAM_MEMORY_BYTES) {
