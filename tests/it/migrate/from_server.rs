@@ -289,7 +289,8 @@ fn vaults_other_mounts_and_roles_are_left_out() {
     let Some(old) = DevServer::vault() else { return };
     let new = DevServer::holdfast();
     let requests = r#"
-        sys/mounts/nomad {"type": "nomad"}
+        sys/mounts/terraform {"type": "terraform"}
+        sys/mounts/consul {"type": "consul"}
         sys/auth/radius {"type": "radius"}
         RADIUS=/data/radius~1/accessor sys/auth
         ANN=/data/id identity/entity {"name": "ann"}
@@ -303,7 +304,7 @@ fn vaults_other_mounts_and_roles_are_left_out() {
         "left_out auth/radius/",
         TOKENS,
         "left_out identity/entity-alias/auth/radius/ann",
-        "left_out nomad/",
+        "left_out terraform/",
     ];
     assert_eq!(findings(&copy("-dry-run", &old, &new), 3), expected);
     assert_eq!(findings(&copy("", &old, &new), 3), expected);

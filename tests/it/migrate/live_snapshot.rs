@@ -253,6 +253,7 @@ fn move_while_in_use(program: &Path, refused_key: &str) {
 fn credentials<'a>(old: &Api<'_>, database: &'a Postgres) -> Check<'a> {
     old.post("sys/mounts/database", json!({ "type": "database" }));
     old.post("sys/mounts/kubernetes", json!({ "type": "kubernetes" }));
+    old.post("kubernetes/roles/a", json!({ "allowed_kubernetes_namespaces": "a", "service_account_name": "b" }));
     let url = format!("postgresql://root:first@127.0.0.1:{}/postgres?sslmode=disable", database.port);
     old.post(
         "database/config/pg",
@@ -271,7 +272,7 @@ fn credentials<'a>(old: &Api<'_>, database: &'a Postgres) -> Check<'a> {
     let [kept, of_parent, of_batch, short] = [("long", old.1), ("long", &parent), ("long", &batch), ("short", old.1)]
         .map(|(role, token)| old.0.get(&format!("database/creds/{role}"), token).ok());
     Box::new(move |new, report| {
-        assert!(findings(report, "left_out").contains(&"kubernetes/"), "{report}");
+        assert_eq!(new.0.get("kubernetes/roles/a", new.1).ok()["data"]["service_account_name"], "b", "{report}");
         let works = |lease: &Value| {
             database.sql(&text(&lease["data"]["username"]), &text(&lease["data"]["password"]), "SELECT 1").is_ok()
         };
