@@ -106,7 +106,7 @@ await runCases({
     await enable(page, "Enable a secrets engine", "database");
     await tab(page, "Connections");
     await follow(page, "Create");
-    await field(page, "Plugin name").selectOption("postgresql-database-plugin");
+    await click(page, "postgresql-database-plugin");
     await check(page, "connection-new");
     const url = `postgresql://{{username}}:{{password}}@${DATABASE}?sslmode=disable`;
     await submit(page, "Create", {

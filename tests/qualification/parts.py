@@ -48,6 +48,8 @@ PARTS = [
     Part("real-faults", "the dependencies that only real processes have", f"cells={REAL_CELLS}; {CHAOS} $cells", STEPS, needs_package=True),
     Part("accounts", "the contract of accounts, at each real service", "ci/accounts", STEPS, needs_package=True),
     Part("rates", "the rates of accounts, beside Vault", "ci/accounts --rates", r"^\||^== .*: ok", needs_package=True),
+    Part("plugins", "our own and published plugins, beside Vault", "ci/plugins", STEPS, needs_package=True),
+    Part("clients", "Vault's libraries and operators, across a failover", "ci/clients", STEPS, needs_package=True),
     Part("deployed", "the manual under systemd, as an image and under a kubelet", DEPLOYED, r"^== all ok", needs_package=True),
     Part("speed", "the loads, beside OpenBao", f"{BENCHMARK} --production", r"^(load |With TLS|kill -9)|per second", needs_package=True),
     Part("failover", "the failover after a silent host", f"{BENCHMARK} --silent-host", r"^(server|holdfast|bao)  ", needs_package=True),

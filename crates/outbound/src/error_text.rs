@@ -7,7 +7,7 @@ pub enum ApiMessage {
     PermissionDenied,
     /// The mount exists, but has no such endpoint.
     UnsupportedPath,
-    /// Most engines answer a read of missing settings with 404. That of Consul does not.
+    /// Most engines answer a read of missing settings with 404. Vault's engine for Consul does not.
     NotConfigured,
     UnknownToken,
     UnknownLease,
@@ -27,7 +27,7 @@ impl ApiMessage {
             ApiMessage::Sealed => &["is sealed"],
             ApiMessage::PermissionDenied => &["permission denied"],
             ApiMessage::UnsupportedPath => &["unsupported path"],
-            ApiMessage::NotConfigured => &["haven't been configured", "the mount has no connection to"],
+            ApiMessage::NotConfigured => &["haven't been configured"],
             ApiMessage::UnknownToken => &["invalid accessor", "bad token"],
             ApiMessage::UnknownLease => &["invalid lease"],
             ApiMessage::SshExtensionRefused => &["extension"],

@@ -34,7 +34,7 @@ pub(super) async fn load_access(txn: &mut dyn MountTxn) -> Result<Access> {
 }
 
 pub(super) async fn read_access(call: Call<'_>) -> Result<Response> {
-    let Access { address, scheme, .. } = load_access(call.txn).await?;
+    let Access { address, scheme, .. } = record::get(call.txn, ACCESS).await?.ok_or(Error::Absent)?;
     Ok(Response::data(json!({ "address": address, "scheme": scheme })))
 }
 

@@ -96,7 +96,8 @@ class Redis(Service):
             mount.call("POST", "roles/app", {"creation_statements": rules})
             assert not attempt(mount.lease) and not mount.usernames(), rules
         mount.call("POST", "roles/app", {"creation_statements": "[]"})
-        assert not harness.accepts((lease := mount.lease()).account), "an empty list grants something"
+        lease = mount.lease()
+        assert "-@all" in self.manage("ACL", "GETUSER", lease.account.username), "an empty list grants something"
         mount.revoke(lease)
         mount.write(mount.role, Write("config/main", {"username_template": mount.admin.username}))
         assert not attempt(mount.lease) and harness.accepts(mount.admin), "a request has taken over an existing user"
