@@ -1,4 +1,4 @@
-//! What the engines share whose service has a REST API: the client, and the duration of their leases.
+//! The client and the lease settings of the engines that call a REST API.
 
 use std::time::Duration;
 

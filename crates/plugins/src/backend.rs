@@ -1,4 +1,4 @@
-//! The backend of all mounts of plugins. The core sends their requests itself, so the rows only say who may call a path.
+//! The backend of all mounts of plugins. The core sends their requests itself, so the rows have only the access rules.
 
 use std::collections::BTreeMap;
 use std::future::ready;

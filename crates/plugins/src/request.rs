@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::wire::Texts;
-use crate::wire::backend::{Certificate, Chain, Connection, Request, TlsState, Wrapping};
+use crate::wire::backend::{Certificate, Chain, Connection, Request, TlsState, WrapInfo};
 use holdfast_backend::logical::{self, Operation};
 use holdfast_core::request::plugin::PluginCall;
 use holdfast_node::mounts::table::{Mount, TuneValue};
@@ -63,7 +63,7 @@ pub(crate) fn client_request(call: PluginCall<'_>) -> Request {
     Request {
         id: request.id.clone(),
         headers: passed.collect(),
-        wrapping: request.requested_wrap_ttl().map(|ttl| Wrapping { ttl: nanos(ttl) }),
+        wrapping: request.requested_wrap_ttl().map(|ttl| WrapInfo { ttl: nanos(ttl) }),
         is_open: caller.is_none(),
         connection: Some(client_connection(request)),
         ..sent

@@ -229,9 +229,9 @@ async fn start(core: &Core, tenure: Tenure, uuid: MountId) -> Result<(Arc<Instan
         mount.store(&mut txn)?;
         core.state.commit(txn).await?;
     }
-    // As in Vault, the mount serves all the same, so that an operator can correct its settings.
+    // As in Vault, the mount still serves requests, so that an operator can correct its settings.
     if let Err(error) = instance.initialize().await {
-        tracing::warn!(mount = mount.path, %error, "a plugin could not initialize itself: it gets requests all the same");
+        tracing::warn!(mount = mount.path, %error, "a plugin could not initialize itself: it still gets requests");
     }
     Ok((Arc::new(instance), process))
 }

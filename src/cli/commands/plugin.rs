@@ -19,9 +19,9 @@ pub(crate) struct Plugin {
 #[derive(Debug, clap::Subcommand)]
 enum PluginCommand {
     /// Remove a plugin from the catalog.
-    Deregister(Named),
+    Deregister(PluginArgs),
     /// Display a plugin of the catalog.
-    Info(Named),
+    Info(PluginArgs),
     /// List the built-in and the external plugins.
     List(List),
     /// Add a program in plugin_directory to the catalog.
@@ -31,7 +31,7 @@ enum PluginCommand {
 }
 
 #[derive(Debug, clap::Args)]
-struct Named {
+struct PluginArgs {
     /// Version of the plugin, such as v1.2.0.
     #[arg(long, value_name = "string", default_value = "", hide_default_value = true)]
     version: String,
@@ -60,7 +60,7 @@ struct Register {
     #[arg(long, value_name = "string")]
     sha256: Option<String>,
     #[command(flatten)]
-    plugin: Named,
+    plugin: PluginArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -91,7 +91,7 @@ pub(super) async fn run(context: &Context, plugin: Plugin) -> Outcome {
     }
 }
 
-impl Named {
+impl PluginArgs {
     /// Returns the path in the catalog, and the name.
     fn locate(&self) -> Result<(String, String), Failure> {
         let [kind, name] = exact_args(self.args.clone())?;
@@ -130,7 +130,7 @@ async fn register(context: &Context, register: Register) -> Outcome {
     output::print_write_result(context, answer.as_ref(), &format!("Success! Registered plugin: {name}"))
 }
 
-async fn deregister(context: &Context, named: Named) -> Outcome {
+async fn deregister(context: &Context, named: PluginArgs) -> Outcome {
     let (path, name) = named.locate()?;
     // The server's answer does not show that another version is meant.
     if named.read(context).await?.is_none() {
@@ -150,7 +150,7 @@ async fn deregister(context: &Context, named: Named) -> Outcome {
     )
 }
 
-async fn info(context: &Context, named: Named) -> Outcome {
+async fn info(context: &Context, named: PluginArgs) -> Outcome {
     let mut answer = named.read(context).await?.ok_or_else(|| Failure::server(named.missing_text()))?;
     // Scripts expect the fields that Vault's client prints, also the empty ones.
     let mut sent = answer.data.take().unwrap_or_default();

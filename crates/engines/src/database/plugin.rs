@@ -54,26 +54,29 @@ pub(super) fn shown_details(connection: &Connection) -> Map<String, Value> {
     details.retain(|name, value| {
         (PUBLIC_SETTINGS.contains(&name.as_str()) || !is_secret(name)) && !value.to_string().contains("PRIVATE KEY")
     });
-    for (name, value) in details.iter_mut().filter(|(name, _)| name.ends_with("url")) {
-        if has_inline_password(name, value) {
-            *value = "xxxxx".into();
-        } else if let Value::String(url) = value {
-            *url = super::redact_url(url);
+    for (name, value) in &mut details {
+        if let Some(url) = as_url(name, value) {
+            *value = if has_inline_password(url) { "xxxxx".into() } else { super::redact_url(url).into() };
         }
     }
     details
 }
 
+fn as_url<'a>(name: &str, value: &'a Value) -> Option<&'a str> {
+    value.as_str().filter(|_| name.ends_with("url"))
+}
+
 /// Each database has its own syntax, such as `user/password@host` or `PWD=password;`.
-fn has_inline_password(name: &str, value: &Value) -> bool {
-    let url = value.as_str().filter(|_| name.ends_with("url")).unwrap_or_default().to_lowercase();
+fn has_inline_password(url: &str) -> bool {
+    let url = url.to_lowercase();
     let login = url.rsplit_once('@').map_or("", |(start, _)| start.split_once("://").map_or(start, |(_, login)| login));
     !url.contains("{{password}}") && (login.contains([':', '/']) || url.contains("password") || url.contains("pwd"))
 }
 
 /// Returns whether the plugin logs in with the stored password, and not with a key or with a password in its URL.
 pub(super) fn uses_password(connection: &Connection, password: &str) -> bool {
-    !password.is_empty() && !connection.other.iter().any(|(name, value)| has_inline_password(name, value))
+    !password.is_empty()
+        && !connection.other.iter().filter_map(|(name, value)| as_url(name, value)).any(has_inline_password)
 }
 
 pub(super) fn details(connection: &Connection, password: &str) -> Map<String, Value> {

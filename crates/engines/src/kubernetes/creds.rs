@@ -99,7 +99,7 @@ pub(super) async fn begin_creation(call: Call<'_>, name: &str) -> Result<Effect>
     Ok(Effect::Act(ExternalIntent(json!(intent))))
 }
 
-/// The binding comes last, so that it never names an account or a role of somebody else who had the name first.
+/// The binding comes last, so that it never binds an existing account or role with the same name.
 fn plan_objects(role: &Role, namespace: &str, name: &str, is_cluster_wide: bool) -> Result<Vec<(ObjectKind, Value)>> {
     let mut objects = vec![(ObjectKind::ServiceAccount, json!({}))];
     objects.extend(role.rules()?.map(|rules| (role.role_kind(), json!({ "rules": rules }))));

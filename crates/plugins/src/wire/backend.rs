@@ -93,7 +93,7 @@ pub struct Request {
     #[prost(string, tag = "14")]
     pub mount_accessor: String,
     #[prost(message, optional, tag = "15")]
-    pub wrapping: Option<Wrapping>,
+    pub wrapping: Option<WrapInfo>,
     #[prost(int64, tag = "16")]
     pub remaining_uses: i64,
     #[prost(string, tag = "17")]
@@ -135,7 +135,7 @@ pub struct Certificate {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Wrapping {
+pub struct WrapInfo {
     #[prost(int64, tag = "1")]
     pub ttl: i64,
 }
@@ -171,7 +171,7 @@ pub struct Response {
     #[prost(string, repeated, tag = "5")]
     pub warnings: Vec<String>,
     #[prost(message, optional, tag = "6")]
-    pub wrapping: Option<Wrapping>,
+    pub wrapping: Option<WrapInfo>,
     #[prost(btree_map = "string, message", tag = "7")]
     pub headers: BTreeMap<String, Texts>,
 }
