@@ -123,7 +123,13 @@ impl Instance {
     }
 
     async fn send(&self, request: Request) -> Result<RequestReply> {
-        self.client.call("/pb.Backend/HandleRequest", RequestArguments { request: Some(request) }).await
+        let reply: RequestReply =
+            self.client.call("/pb.Backend/HandleRequest", RequestArguments { request: Some(request) }).await?;
+        // After a refused write, the plugin repeats that error. It does not say what the request has already changed.
+        if reply.error.is_some() && !self.client.is_running() {
+            return Err(Error::Unknown("the plugin was stopped during the request".into()));
+        }
+        Ok(reply)
     }
 }
 
