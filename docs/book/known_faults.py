@@ -7,8 +7,13 @@ from pathlib import Path
 
 from markup import table
 
-REQUIRED_KEYS = ("feature", "input", "effect", "gravity", "workaround")
-KEYS = (*REQUIRED_KEYS, "exception")
+REQUIRED_KEYS = ("feature", "input", "effect", "gravity", "class", "workaround")
+KEYS = ("feature", "input", "effect", "gravity", "class", "reason", "workaround")
+CLASSES = {
+    "limit": "No design removes it. The entry gives the reason.",
+    "small": "The fault causes no wrong result, loss or leak.",
+    "open": "A design could prevent the fault, and it is not small. A version with such a fault fails its qualification.",
+}
 GRAVITIES = {
     "grave": "The fault loses acknowledged data or a backup, lets a caller in, stops the cluster for everybody, "
     "or calls such a state healthy.",
@@ -20,7 +25,7 @@ INTRODUCTION = """# Known faults
 <!-- index: known issues, known bugs, open defects, errata, workarounds -->
 
 This page lists the faults that remain in this version, by feature. Its source is `docs/security/known-faults.toml`.
-A gravity rates the harm of a fault, not its likelihood. The gravities are model-labelled. Most workarounds have no test."""
+A gravity rates the harm of a fault, not its likelihood. Classes and gravities are model-labelled. Most workarounds have no test."""
 
 
 def entry_problems(entry: dict[str, object]) -> list[str]:
@@ -32,6 +37,12 @@ def entry_problems(entry: dict[str, object]) -> list[str]:
             problems.append(f"{key!r} must be a text that is not blank")
         elif key == "gravity" and value not in GRAVITIES:
             problems.append(f"unknown gravity {value!r}; use one of {', '.join(GRAVITIES)}")
+        elif key == "class" and value not in CLASSES:
+            problems.append(f"unknown class {value!r}; use one of {', '.join(CLASSES)}")
+    if (entry.get("class") == "limit") != ("reason" in entry):
+        problems.append("each limit needs a 'reason' why no design removes it, and no other class has one")
+    if entry.get("class") == "small" and entry.get("gravity") in ("grave", "serious"):
+        problems.append(f"a {entry['gravity']} fault cannot have the class 'small'")
     return problems
 
 
@@ -61,11 +72,14 @@ def literal(text: str) -> str:
     return re.sub(r"`([^`]+)`", r"<code>\1</code>", encoded).replace("`", "&#96;")
 
 
+def count_table(faults: list[dict[str, str]], key: str, meanings: dict[str, str]) -> str:
+    rows = [[value, meaning, str(sum(fault[key] == value for fault in faults))] for value, meaning in meanings.items()]
+    return table([key, "meaning", "faults"], rows)
+
+
 def page(path: Path) -> str:
     faults = read_faults(path)
-    groups = {gravity: [fault for fault in faults if fault["gravity"] == gravity] for gravity in GRAVITIES}
-    rows = [[gravity, GRAVITIES[gravity], str(len(group))] for gravity, group in groups.items()]
-    blocks = [INTRODUCTION, table(["gravity", "meaning", "faults"], rows)]
+    blocks = [INTRODUCTION, count_table(faults, "class", CLASSES), count_table(faults, "gravity", GRAVITIES)]
     for fault in sorted(faults, key=lambda fault: fault["feature"].casefold()):
         blocks.append(f"## {literal(fault['feature'])}")
         blocks.append("\n".join(f"- **{key.capitalize()}:** {literal(fault[key])}" for key in KEYS[1:] if key in fault))
