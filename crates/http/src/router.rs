@@ -60,6 +60,10 @@ pub fn parse_head(parts: &Parts) -> Result<RequestHead, Refusal> {
     }
     let path = path::canonicalize(&fields::percent_decode(path, false)?)
         .map_err(|error| Refusal::invalid(error.to_string()))?;
+    // A read can create an account or spend a token, and the answer to a HEAD would drop the result.
+    if parts.method == Method::HEAD && !health::is_health_path(&path) && !is_nonce_path(&path) {
+        return Err(Refusal::NoSuchMethod);
+    }
     let path = if operation.lists() { path::with_trailing_slash(path) } else { path };
     // The core refuses the other paths, but does not see these.
     if snapshot_params::check(parts, &query, operation)? && health::is_health_path(&path) {
@@ -197,6 +201,11 @@ fn collapse_slashes(parts: &Parts) -> Option<String> {
         better.push_str(query);
     }
     Some(better)
+}
+
+/// Returns whether a path is the one at which ACME clients ask for a nonce.
+pub(crate) fn is_nonce_path(path: &str) -> bool {
+    path.trim_end_matches('/').ends_with("/acme/new-nonce")
 }
 
 fn parse_operation(method: &Method, query: &[(String, String)]) -> Result<Operation, Refusal> {
@@ -366,7 +375,9 @@ mod tests {
     fn methods_become_operations() {
         let table = [
             ("GET", "/v1/secret/data/a?version=2", "", "Read secret/data/a {\"version\":\"2\"}"),
-            ("HEAD", "/v1/secret/data/a", "", "Read secret/data/a {}"),
+            ("HEAD", "/v1/sys/health", "", "Read sys/health {}"),
+            ("HEAD", "/v1/pki/acme/new-nonce", "", "Read pki/acme/new-nonce {}"),
+            ("HEAD", "/v1/database/creds/app", "", "NoSuchMethod"),
             ("GET", "/v1/secret/metadata?list=true&after=x", "", "List secret/metadata/ {\"after\":\"x\"}"),
             ("GET", "/v1/secret/metadata/?list=1", "", "List secret/metadata/ {}"),
             ("GET", "/v1/secret/metadata/?list=0", "", "Read secret/metadata/ {}"),

@@ -188,8 +188,7 @@ impl Service {
             Some(Ok(permission)) => permission,
             Some(Err(reply)) => return (*reply).into(),
         };
-        let asks_for_nonce = request.method() == http::Method::HEAD
-            && request.uri().path().trim_end_matches('/').ends_with("/new-nonce");
+        let asks_for_nonce = request.method() == http::Method::HEAD && router::is_nonce_path(request.uri().path());
         let answer = self.serve_request(id, client, request, place, pending).await;
         let mut answer = answer.unwrap_or_else(|refusal| refusal.reply(id).into());
         if asks_for_nonce && answer.reply.status == 204 {

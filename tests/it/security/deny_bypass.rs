@@ -49,7 +49,8 @@ fn a_deny_holds_for_every_method_list_and_spelling() {
         "secret/data/denied%2fone",
         "secret/data/exac%74",
     ] {
-        for method in ["GET", "HEAD", "POST", "PUT", "DELETE", "LIST"] {
+        assert_eq!(ask("HEAD", path), 405, "{path}");
+        for method in ["GET", "POST", "PUT", "DELETE", "LIST"] {
             let status = ask(method, path);
             // A LIST request names a folder. A rule that denies an exact path does not apply to the folder of that
             // name.
