@@ -240,3 +240,27 @@ async fn the_certificate_of_a_revoked_issuer_reads_as_revoked() {
         assert_eq!(read().await["revocation_time"], revoked["revocation_time"]);
     }
 }
+
+#[tokio::test]
+async fn a_wrapped_answer_ends_with_the_entity_that_asked_for_it() {
+    let node = start().await;
+    node.write("kv/a", json!({ "a": 1 })).await;
+    let auth = log_in(&node, "service").await;
+    let wrapped = node.call_wrapped(Read, "kv/a", &auth.client_token, json!({})).await;
+    node.call(Update, "auth/token/revoke-self", &auth.client_token, json!({})).await.unwrap();
+    for is_disabled in [true, false] {
+        node.write(&format!("identity/entity/id/{}", auth.entity_id), json!({ "disabled": is_disabled })).await;
+        assert_eq!(node.call(Update, "sys/wrapping/unwrap", &wrapped, json!({})).await.is_err(), is_disabled);
+    }
+}
+
+#[tokio::test]
+async fn a_lease_from_the_last_use_of_a_token_reports_its_real_end() {
+    let node = start().await;
+    let created = node.call(Update, "auth/token/create", &node.root, json!({ "policies": "app", "num_uses": 2 })).await;
+    let token = created.unwrap().auth.unwrap().client_token;
+    for is_last in [false, true] {
+        let issued = node.call(Update, "ssh/creds/otp", &token, json!({ "ip": "127.0.0.1" })).await.unwrap();
+        assert_eq!(issued.lease.unwrap().duration <= holdfast_base::limits::LAST_USE, is_last);
+    }
+}

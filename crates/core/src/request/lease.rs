@@ -107,6 +107,12 @@ impl Core {
                 max_ttl = ttl::min_nonzero(max_ttl, left);
                 caller.entry.parent
             }
+            // The lease ends with the token, which nobody can renew after its last use.
+            Some(caller) if caller.entry.is_used_up() => {
+                life =
+                    caller.entry.expires.map_or(life, |expires| life.min(expires.since(self.access.time.for_access())));
+                Some(caller.hash)
+            }
             caller => caller.as_ref().map(|caller| caller.hash),
         };
         let lease = Lease {

@@ -19,7 +19,8 @@ use holdfast_raft::barrier::BarrierTxn;
 /// Begins a stored source, before the number of the namespace and the id. No policy's name has a capital.
 const PREFIX: &str = "Source ";
 
-/// The sources of a token: at most one for each namespace above its own, and the creator of an orphan batch token.
+/// The sources of a token: at most one for each namespace above its own, and the creator of an orphan batch token or of a
+/// wrapping token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SourceEntities(Vec<(NamespaceId, String)>);
 
@@ -42,19 +43,28 @@ impl SourceEntities {
 
     /// Adds the entity of a token that has created another one in `namespace`, unless that is its own namespace.
     pub(super) fn add_creator(&mut self, creator: &Entry, namespace: u32) {
-        if creator.namespace == namespace || creator.entity_id.is_empty() {
-            return;
+        if creator.namespace != namespace {
+            self.add_entity_of(creator);
         }
-        if !self.contains(&creator.entity_id) {
-            self.0.push((NamespaceId::new(creator.namespace), creator.entity_id.clone()));
-        }
+    }
+
+    /// Returns the sources of a wrapping token. It has no parent, but its content must not outlive the caller's access.
+    pub(crate) fn of_wrapping_token(caller: &Caller) -> SourceEntities {
+        let mut sources = caller.sources.clone();
+        sources.add_entity_of(&caller.entry);
+        sources
     }
 
     /// Nobody can list or revoke an orphan batch token, so only its creator's entity can end it.
     pub(crate) fn add_batch_creator(&mut self, creator: &Entry, orphan: &Entry) {
-        let id = &creator.entity_id;
-        if !id.is_empty() && *id != orphan.entity_id && !self.contains(id) {
-            self.0.push((NamespaceId::new(creator.namespace), id.clone()));
+        if creator.entity_id != orphan.entity_id {
+            self.add_entity_of(creator);
+        }
+    }
+
+    fn add_entity_of(&mut self, creator: &Entry) {
+        if !creator.entity_id.is_empty() && !self.contains(&creator.entity_id) {
+            self.0.push((NamespaceId::new(creator.namespace), creator.entity_id.clone()));
         }
     }
 

@@ -162,7 +162,7 @@ impl Core {
         let ttl = ttl.min(self.settings.max_lease_ttl);
         let response = Response { flat: false, ..response };
         let wrapped = WrappedResponse::from_response(&response, &request.id);
-        let sources = caller.map(|caller| SourceEntities::of_new_token(caller, txn.namespace())).unwrap_or_default();
+        let sources = caller.map(SourceEntities::of_wrapping_token).unwrap_or_default();
         let mut info = Box::pin(self.wrap(unsealed, txn, &request.path, ttl, &wrapped, sources)).await?;
         info.wrapped_accessor = response.auth.as_ref().map(|auth| auth.accessor.clone()).or(response.accessor);
         self.apply_wrap_format(unsealed, request, &mut info);
