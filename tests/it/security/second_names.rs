@@ -169,6 +169,10 @@ fn a_deny_on_an_issuer_or_key_holds_for_each_of_its_names() {
             assert_eq!(status("POST", path, &token), expected, "{path} beside {denied}");
         }
     }
+    let token = token_with(&cluster.nodes[0], &cluster.root, "no-sudo", r#"path "pki/*" { policy = "write" }"#);
+    for path in ["pki/root/sign-self-issued", "pki/issuer/main/sign-self-issued"] {
+        assert_eq!(status("POST", path, &token), 403, "{path}");
+    }
     let token = token_without(&cluster, "pki/issuer/main/sign-verbatim");
     assert_eq!(status("POST", "pki/issuer/default/sign-verbatim/web", &token), 403);
 }

@@ -148,10 +148,11 @@ const OWN: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/sign-self-issued",
         about: SIGNS_ROOT,
         fields: SIGNING_ROOT,
-        verbs: &operations_for_update(
+        verbs: &[operations_for_update(
             "Cross-signs a root certificate.",
             serve!(cross_sign::sign_self_issued, param(0)),
-        ),
+        )[0]
+        .sudo()],
     },
     Endpoint {
         path: "intermediate/cross-sign",
