@@ -71,7 +71,8 @@ async fn check_credentials(call: Call<'_>, salt: &Salt, name: String) -> Result<
     // The role's name is added last, so that the metadata of a secret id cannot replace it.
     metadata.insert("role_name".into(), name.clone());
     Ok(Some(Login {
-        alias: Some(Alias { name: role.role_id, metadata: metadata.clone() }),
+        // All secret ids share the alias, so the metadata of one would fill the templates of all their tokens.
+        alias: Some(Alias { name: role.role_id, metadata: [("role_name".to_string(), name.clone())].into() }),
         metadata,
         remembered: [("role_name".to_string(), name)].into(),
         token,

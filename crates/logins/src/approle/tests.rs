@@ -30,6 +30,7 @@ fn a_secret_id_is_good_for_its_uses_and_its_time() {
     let login = log_in(&mut mount, &role, &made["secret_id"]).unwrap();
     assert_eq!((login.metadata["tag"].as_str(), login.metadata["role_name"].as_str()), ("a", "web"));
     assert_eq!(login.token.policies, ["web"]);
+    assert_eq!(json!(login.alias.unwrap().metadata), json!({"role_name": "web"}), "other secret ids share the alias");
     log_in(&mut mount, &role, &made["secret_id"]).unwrap();
     let refused = log_in(&mut mount, &role, &made["secret_id"]).unwrap_err();
     assert_eq!(refused, log_in(&mut mount, "nobody", &made["secret_id"]).unwrap_err());

@@ -44,6 +44,9 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
     ];
     let wanted = known.iter().filter(|(name, _)| config.iam_metadata.iter().any(|wanted| wanted == name));
     let metadata: BTreeMap<String, String> = wanted.map(|(name, text)| (name.to_string(), text.to_string())).collect();
+    // The metadata of a shared alias fills the templates of all callers' tokens.
+    let mut of_alias = metadata.clone();
+    of_alias.retain(|key, _| alias != role.role_id || role.is_same_for_all_callers(key, &identity.account));
     let mut remembered: BTreeMap<String, String> = [
         ("role".to_string(), name),
         ("canonical_arn".to_string(), principal.canonical),
@@ -52,7 +55,7 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
     .into();
     remembered.extend(identity.whole_arn.map(|arn| ("whole_arn".to_string(), arn)));
     Ok(Effect::Login(Box::new(Login {
-        alias: Some(Alias { name: alias, metadata: metadata.clone() }),
+        alias: Some(Alias { name: alias, metadata: of_alias }),
         display_name: principal.name,
         metadata: metadata.into_iter().chain([("role_id".to_string(), role.role_id)]).collect(),
         remembered,

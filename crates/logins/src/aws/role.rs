@@ -56,6 +56,18 @@ impl Role {
         exact.any(|bound| self.unique_ids.get(bound).map_or(bound == canonical, |id| id == unique_id))
     }
 
+    /// Whether this key of the metadata has one value for all callers that the role admits. `account` is that of one of them.
+    pub(super) fn is_same_for_all_callers(&self, key: &str, account: &str) -> bool {
+        let arns = &self.bound_iam_principal_arn;
+        match key {
+            "auth_type" => true,
+            "account_id" => arns.iter().all(|arn| arn.split(':').nth(4) == Some(account)),
+            "canonical_arn" => matches!(&arns[..], [arn] if !arn.ends_with('*')),
+            // The sessions of an IAM role have different names.
+            _ => matches!(&arns[..], [arn] if !arn.ends_with('*') && !arn.contains(":role/")),
+        }
+    }
+
     /// Whether the role has a prefix for this account that can only be compared with the path of an IAM role.
     pub(super) fn is_bound_by_path(&self, account: &str) -> bool {
         self.arn_prefixes().any(|prefix| prefix.split(':').nth(4) == Some(account) && includes_role_path(prefix))

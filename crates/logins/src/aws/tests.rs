@@ -277,6 +277,16 @@ async fn a_signed_url_logs_in_and_the_alias_can_be_the_canonical_arn() {
     mount.external_reply = Some(mount.query_external(&question, &web.runtime()).await.unwrap());
     assert_eq!(web.take_requests()[0].line, format!("GET /?{query}"));
     assert_eq!(mount.login("login", get(&query, &server)).unwrap().alias.unwrap().name, "arn:aws:iam::1:role/web");
+
+    mount.update("config/identity", json!({ "iam_alias": "role_id" })).unwrap();
+    for (other, is_shared) in [("arn:aws:iam::1:role/db", true), ("arn:aws:iam::2:role/web", false)] {
+        let answer = mount.external_reply.take();
+        mount.update("role/web", json!({ "bound_iam_principal_arn": ["arn:aws:iam::1:role/web", other] })).unwrap();
+        mount.external_reply = answer;
+        let login = mount.login("login", get(&query, &server)).unwrap();
+        assert_eq!(login.alias.unwrap().metadata.contains_key("account_id"), is_shared, "{other}");
+        assert_eq!(login.metadata["account_id"], "1");
+    }
 }
 
 /// Returns an IAM whose user has these keys, each with the day of its creation.

@@ -16,6 +16,9 @@ use holdfast_backend::{Alias, Call, Effect, Login, RenewalLimits};
 /// The issuers in Google's own identity tokens.
 const GOOGLE: [&str; 2] = ["https://accounts.google.com", "accounts.google.com"];
 
+const NO_GROUPS: &str = "add_group_aliases has no effect, because callers of several projects would share their groups: bind \
+                         the role to one project, or set iam_alias=unique_id and gce_alias=instance_id";
+
 pub(super) const ACCOUNT_ID: &str = "service_account_id";
 
 pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
@@ -97,16 +100,22 @@ async fn identify(
     }
     let wanted = config.metadata_names(is_gce);
     metadata.retain(|name, _| wanted.contains(&name.as_str()));
-    let alias = match machine {
-        Some(instance) if config.gce_alias == "instance_id" => format!("gce-{}", instance.id),
-        None if config.iam_alias == "unique_id" => caller.account.id,
-        _ => role.role_id,
+    let own_alias = match machine {
+        Some(instance) if config.gce_alias == "instance_id" => Some(format!("gce-{}", instance.id)),
+        None if config.iam_alias == "unique_id" => Some(caller.account.id),
+        _ => None,
     };
+    // The metadata and the groups of a shared alias apply to the tokens of all callers.
+    let is_kept = |key: &str| own_alias.is_some() || role.is_same_for_all_callers(key);
+    let mut of_alias = metadata.clone();
+    of_alias.retain(|key, _| is_kept(key));
+    let drops_groups = role.add_group_aliases && !is_kept("project_id");
     Ok(Effect::Login(Box::new(Login {
-        alias: Some(Alias { name: alias, metadata: metadata.clone() }),
+        alias: Some(Alias { name: own_alias.unwrap_or(role.role_id), metadata: of_alias }),
         display_name: machine.map_or(caller.account.email, |instance| instance.name.clone()),
         metadata,
-        groups: caller.ancestors,
+        groups: if drops_groups { Vec::new() } else { caller.ancestors },
+        warnings: Vec::from_iter(drops_groups.then(|| NO_GROUPS.to_string())),
         remembered,
         token: role.token,
         ..Login::default()

@@ -116,6 +116,19 @@ impl Role {
         }
     }
 
+    /// Returns whether this key of the metadata has one value for all callers that the role admits.
+    pub(super) fn is_same_for_all_callers(&self, key: &str) -> bool {
+        let has_one_account = self.service_accounts.len() == 1 && !self.service_accounts.contains(ANY);
+        match key {
+            "role" => true,
+            "service_account_id" | "service_account_email" => has_one_account,
+            // An instance may use the account of another project.
+            "project_id" | "project_number" => self.projects.len() == 1 || self.kind == IAM && has_one_account,
+            "zone" => self.zones.len() == 1,
+            _ => false,
+        }
+    }
+
     /// Returns each list with the name of its field, and with the older name.
     fn bounds(&mut self) -> [(&'static str, &'static str, &mut BTreeSet<String>); 5] {
         [

@@ -21,6 +21,23 @@ async fn log_in(mount: &Mount, role: &str, token: &str) -> Result<Auth, Error> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_shared_alias_has_nothing_of_a_single_caller() {
+    let (google, mount) = start().await;
+    mount.add_group("folder-12").await;
+    let token = google.sign_as_web(&claims_of_account("account"));
+    for (projects, expected, groups) in [
+        ("shop", json!({ "role": "account", "project_id": "shop" }), 1),
+        ("shop,bank", json!({ "role": "account" }), 0),
+    ] {
+        let role = json!({ "bound_service_accounts": "*", "bound_projects": projects, "add_group_aliases": true });
+        mount.write("role/account", role).await;
+        let auth = log_in(&mount, "account", &token).await.unwrap();
+        assert_eq!((&mount.alias(&auth).await["metadata"], auth.identity_policies.len()), (&expected, groups));
+        assert_eq!(auth.metadata["service_account_email"], WEB);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn accounts_and_instances_get_their_aliases_and_groups() {
     let (google, mount) = start().await;
     let tokens =
