@@ -142,13 +142,14 @@ pub async fn rollback(context: &Context, args: RollbackArgs) -> Outcome {
     if let Some(present) = &present {
         wanted["expiration"] = present.get("expiration").cloned().unwrap_or_else(|| "".into());
     }
-    print_difference(context, &history.version(latest).await?, &wanted)?;
+    let last = history.version(latest).await?;
+    print_difference(context, &last, &wanted)?;
     if args.dry_run {
         return Ok(0);
     }
     let mut body = Value::from_iter(SETTINGS.into_iter().chain(["policy"]).map(|field| (field, wanted[field].clone())));
     body["cas"] = present.as_ref().map_or((-1).into(), |present| present["version"].clone());
-    body["cas_required"] = present.is_some_and(|present| present["cas_required"] == true).into();
+    body["cas_required"] = (present.unwrap_or(last)["cas_required"] == true).into();
     let written = context.write(&history.client, ApiRequest::put(path, body)).await;
     written.map_err(|failure| failure.context("Error rolling the policy back"))?;
     if context.format == Format::Table {

@@ -127,6 +127,12 @@ fn a_change_and_a_deletion_of_a_policy_are_undone() {
         cluster.active().get("sys/policies/acl/oncall", &cluster.root).json()["data"]["expiration"],
         Value::Null
     );
+
+    let (node, path) = (cluster.active(), "sys/policies/acl/guarded");
+    node.http("PUT", path, &cluster.root, &json!({ "policy": first, "cas": -1, "cas_required": true })).ok();
+    root.run("policy delete guarded").expect_success();
+    root.run("policy rollback guarded").expect_success();
+    assert_eq!(node.http("PUT", path, &cluster.root, &json!({ "policy": first })).status, 400);
 }
 
 #[test]

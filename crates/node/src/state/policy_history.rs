@@ -33,6 +33,8 @@ pub struct PolicyVersion {
     pub entity_id: String,
     /// `None` for a deletion.
     pub content: Option<PolicyContent>,
+    /// For a deletion: whether the policy had `cas_required`, which a rollback brings back.
+    pub had_cas_required: bool,
 }
 
 /// All that decides about the rights that a policy gives.
@@ -62,7 +64,7 @@ impl PolicyVersion {
             wildcards_in_templates: policy.wildcards_in_templates,
         });
         let (author, entity_id) = author.map(|it| (it.display_name.clone(), it.entity_id.clone())).unwrap_or_default();
-        PolicyVersion { time, author, entity_id, content }
+        PolicyVersion { time, author, entity_id, content, had_cas_required: false }
     }
 
     /// Returns the number and the only known version of a policy that has no history yet.
@@ -115,7 +117,8 @@ pub async fn add(txn: &mut BarrierTxn, name: &str, old: Option<&StoredPolicy>, n
     }
     // The number equals the policy's own version, unless the policy was deleted before.
     let number = numbers.last().map_or(0, |last| *last).max(old.map_or(0, |old| old.version)) + 1;
-    txn.put_record(key(name, number), new);
+    let had_cas_required = new.content.is_none() && old.is_some_and(|old| old.cas_required);
+    txn.put_record(key(name, number), &PolicyVersion { had_cas_required, ..new.clone() });
     for outdated in numbers.iter().rev().skip(VERSIONS_KEPT - 1) {
         txn.delete(key(name, *outdated));
     }
@@ -152,7 +155,7 @@ mod tests {
         let author = Entry { display_name: "a".into(), entity_id: "e".into(), ..Entry::default() };
         codec::assert_stored_as(
             &PolicyVersion::new(Some(&policy), UnixTime(1), Some(&author)),
-            "01020161016501012301040000",
+            "0102016101650101230104000000",
         );
     }
 

@@ -40,6 +40,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 Field::new("entity_id", FieldKind::Text, "The entity of that token."),
                 Field::new("entity_name", FieldKind::Text, "The entity's name, if the caller may read it."),
                 Field::new("deleted", FieldKind::Flag, "Whether this version is a deletion, which has no text."),
+                Field::new("cas_required", FieldKind::Flag, "For a deletion: whether the policy had this setting."),
                 TEXT,
                 EXPIRATION,
                 SLASHES,
@@ -117,6 +118,8 @@ async fn version_to_json(
         if has_text {
             shown[TEXT.name] = content.text.into();
         }
+    } else {
+        shown["cas_required"] = version.had_cas_required.into();
     }
     Ok(shown)
 }
