@@ -31,6 +31,10 @@ const UNLISTED_MAX: usize = 16;
 /// Number of earlier snapshots that a snapshot names, at twenty bytes each.
 const NAMED_MAX: usize = 200;
 
+/// Number of other folders of which a snapshot names the last ones, and their number. The last upload may have failed.
+const OTHER_FOLDERS_MAX: u32 = 16;
+const NAMED_OF_OTHER_FOLDER: usize = 3;
+
 /// This cluster's snapshots in one folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ledger {
@@ -91,6 +95,20 @@ impl Ledger {
         let uploads = load_or_default(txn, &uploads_key(key)).await?;
         let inherited = load_or_default(txn, &inherited_key(key)).await?;
         Ok(Ledger { uploads, inherited, ..load_or_default(txn, key).await? })
+    }
+
+    /// Returns the last snapshots of the cluster's other folders. An operator may have moved their files to that of `key`.
+    pub(super) async fn last_of_other_folders(txn: &mut BarrierTxn, key: &[u8]) -> Result<Vec<UnixTime>> {
+        let prefix = &key[..key.len() - 2 * blake3::OUT_LEN];
+        // A folder has up to three records.
+        let keys = txn.scan_keys(prefix, &schema::prefix_end(prefix), 3 * OTHER_FOLDERS_MAX).await?;
+        let mut times = Vec::new();
+        for other in keys.iter().filter(|other| other.len() == key.len() && **other != key) {
+            let ledger: Ledger = load_or_default(txn, other).await?;
+            let last = ledger.snapshots.values().flat_map(|times| times.iter().rev().take(NAMED_OF_OTHER_FOLDER));
+            times.extend(last.copied().map(UnixTime));
+        }
+        Ok(times)
     }
 
     /// Stores the ledger with an upload that begins. `listed` has the sizes in the store, by time.

@@ -193,8 +193,10 @@ impl<'a> Destination<'a> {
 
     /// Returns the snapshots that the next one descends from. `before` is the schedule's last result.
     pub(super) async fn ancestors(&self, before: Option<&Status>) -> Result<Ancestors> {
-        let ledger = self.load_ledger(&mut self.core.state.begin_in(self.unsealed, NamespaceId::ROOT)).await?;
-        Ok(ledger.to_ancestors(self.unrecorded(before).map(|upload| upload.taken_at)))
+        let mut txn = self.core.state.begin_in(self.unsealed, NamespaceId::ROOT);
+        let ledger = self.load_ledger(&mut txn).await?;
+        let moved = Ledger::last_of_other_folders(&mut txn, &Ledger::key(self.unsealed, self.schedule)).await?;
+        Ok(ledger.to_ancestors(self.unrecorded(before).map(|upload| upload.taken_at).chain(moved)))
     }
 
     fn report_unrecorded(

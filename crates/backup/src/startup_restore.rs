@@ -25,6 +25,9 @@ const MARKER_FILE: &str = "restoring";
 /// By this file, an operator declares the silent `retry_join` targets lost.
 const PERMIT_FILE: &str = "restore-alone";
 
+/// Has the argument with which this node has joined a cluster. It may name another backup than that of the founder.
+const ARGUMENT_FILE: &str = "restore-argument";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartupOutcome {
     Restored,
@@ -81,6 +84,10 @@ async fn require_same_source(core: &Core, argument: &Path) -> Result<()> {
         .rfind(|entry| entry.cluster_id == own && entry.source.is_some())
         .and_then(|entry| entry.source);
     let Some((first, identifier)) = source.filter(|(first, _)| Path::new(first) != argument) else { return Ok(()) };
+    let joined_with = core.raft.disk().read_if_exists(&core.raft.data_dir().join(ARGUMENT_FILE)).await?;
+    if joined_with.is_some_and(|joined_with| joined_with == argument.as_os_str().as_encoded_bytes()) {
+        return Ok(());
+    }
     // A flag that names nothing must not stop a node with data.
     let Ok(Ok(backup)) = find_backups(core, argument).await.map(|found| found.into_only(core.runtime.clock.now()))
     else {
@@ -108,7 +115,10 @@ async fn restore_if_founder(
     if core.node.is_in_cluster() || core.raft.log_end().is_some() {
         founding.set(FoundingState::Founding);
     } else if let Some(cluster) = founding.choose_founder(offer, &core.raft.data_dir().join(PERMIT_FILE)).await? {
-        return require_relative(core, argument, &cluster).await.map(|()| StartupOutcome::Joins);
+        require_relative(core, argument, &cluster).await?;
+        let text = Bytes::copy_from_slice(argument.as_os_str().as_encoded_bytes());
+        core.raft.disk().replace(&core.raft.data_dir().join(ARGUMENT_FILE), text).await?;
+        return Ok(StartupOutcome::Joins);
     }
     let backup = backup?;
     let received = backup.receive(core).await?;

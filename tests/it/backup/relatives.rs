@@ -156,6 +156,26 @@ fn the_node_with_the_newest_backup_restores() {
 }
 
 #[test]
+fn a_node_that_has_joined_with_an_older_backup_restarts_with_its_flag() {
+    let mut cluster = Cluster::start_ready(2);
+    let older = cluster.folder.path().join("older.snap");
+    std::fs::rename(save_snapshot(&cluster), &older).expect("a file");
+    assert!(cluster.put(0, "app", "later"));
+    let arguments = [older, save_snapshot(&cluster)].map(|path| path.display().to_string());
+    cluster.nodes.iter_mut().for_each(move_data_aside);
+    cluster.nodes.iter_mut().zip(&arguments).for_each(|(node, argument)| spawn_with_restore(node, argument));
+    cluster.nodes.iter_mut().for_each(Node::wait_for_api);
+    cluster.unseal(&cluster.nodes[1]);
+    cluster.unseal_all();
+    assert_eq!(poll_until("a read", 60, || cluster.read(0, "app")), "later");
+
+    cluster.nodes[0].terminate();
+    restore_at_start(&mut cluster.nodes[0], Path::new(&arguments[0]));
+    cluster.unseal(&cluster.nodes[0]);
+    assert_eq!(poll_until("a read", 60, || cluster.read(0, "app")), "later");
+}
+
+#[test]
 fn nodes_with_the_backups_of_different_clusters_restore_nothing() {
     let (mut cluster, other) = (Cluster::start_ready(2), Cluster::start_ready(1));
     back_up_into(&cluster, &cluster.nodes[0]);

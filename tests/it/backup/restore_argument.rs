@@ -107,6 +107,23 @@ fn a_clone_keeps_the_snapshots_of_its_original_and_latest_asks() {
 }
 
 #[test]
+fn latest_accepts_a_folder_that_was_moved() {
+    let (mut cluster, folder) = start_with_schedule("0");
+    write_and_stop(&mut cluster, &folder, "before", 1);
+    let moved = cluster.folder.path().join("moved");
+    std::fs::rename(&folder, &moved).expect("a folder");
+    cluster.nodes[0].start();
+    cluster.unseal_all();
+    let schedule =
+        json!({ "interval": "1s", "retain": 3, "storage_type": "local", "local_max_space": 0, "path_prefix": moved });
+    post(&cluster, "sys/storage/raft/snapshot-auto/config/log", &schedule).ok();
+    write_and_stop(&mut cluster, &moved, "after", 5);
+    let mut node = cluster.prepare_extra_node("restored", "");
+    spawn_with_restore(&mut node, &format!("{}@latest", moved.display()));
+    assert_eq!(open_restored(&cluster, &mut node), "after");
+}
+
+#[test]
 fn latest_accepts_a_copy_that_has_kept_the_deleted_snapshots() {
     let (mut cluster, folder) = start_with_schedule("0");
     let copy = cluster.folder.path().join("copy");
