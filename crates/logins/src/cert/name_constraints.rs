@@ -1,36 +1,103 @@
-//! The constraints of a role's CA on URIs and email addresses (RFC 5280, section 4.2.1.10). The verifier of Web PKI
+//! The constraints of a CA on URIs and email addresses (RFC 5280, section 4.2.1.10). The verifier of Web PKI
 //! refuses every such name below such a CA, so it gets only the other constraints.
 
 use std::net::Ipv4Addr;
 
-use rustls::pki_types::TrustAnchor;
+use rustls::pki_types::{AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm};
 use x509_cert::der::asn1::AnyRef;
-use x509_cert::der::{Decode, Encode};
+use x509_cert::der::{Decode, Reader, SliceReader};
 use x509_cert::ext::pkix::NameConstraints;
 use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
 use x509_cert::ext::pkix::name::GeneralName as Constraint;
 use x509_parser::extensions::GeneralName;
 use x509_parser::oid_registry::OID_X509_EXT_NAME_CONSTRAINTS;
-use x509_parser::prelude::X509Certificate;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Maximum number of comparisons for one certificate, whose names a client without a token chooses.
 const COMPARISONS_MAX: usize = 250_000;
+
+/// Tags of the types of names.
+const RFC822_NAME: u8 = 0x81;
+const URI: u8 = 0x86;
+const X400_ADDRESS: u8 = 0xa3;
 
 /// Returns `None` also for constraints that cannot be read. Those stay with the verifier.
 fn constraints_of(ca: &X509Certificate<'_>) -> Option<NameConstraints> {
     NameConstraints::from_der(ca.get_extension_unique(&OID_X509_EXT_NAME_CONSTRAINTS).ok()??.value).ok()
 }
 
-/// Removes the constraints that [`permits_names`] checks from the anchor of `ca`.
-pub(super) fn remove_from_anchor(anchor: &mut TrustAnchor<'static>, ca: &X509Certificate<'_>) {
-    let Some(mut limits) = constraints_of(ca) else { return };
-    for subtrees in [&mut limits.permitted_subtrees, &mut limits.excluded_subtrees].into_iter().flatten() {
-        subtrees.retain(|it| !matches!(it.base, Constraint::Rfc822Name(_) | Constraint::UniformResourceIdentifier(_)));
+/// Returns a CA's certificate in which the constraints that [`permits_names`] checks have a type that no client uses. Only
+/// their tags differ. Returns `None` if it has no such constraints.
+pub(super) fn mask(der: &[u8]) -> Option<Vec<u8>> {
+    let (_, ca) = X509Certificate::from_der(der).ok()?;
+    constraints_of(&ca)?;
+    let limits = ca.name_constraints().ok()??.value;
+    let mut masked = der.to_vec();
+    for subtree in [&limits.permitted_subtrees, &limits.excluded_subtrees].into_iter().flatten().flatten() {
+        let (GeneralName::URI(text) | GeneralName::RFC822Name(text)) = subtree.base else { continue };
+        let head_bytes = match text.len() {
+            0..0x80 => 2,
+            0x80..0x100 => 3,
+            _ => 4,
+        };
+        let at = text.as_ptr().addr().checked_sub(der.as_ptr().addr() + head_bytes)?;
+        *masked.get_mut(at).filter(|tag| [RFC822_NAME, URI].contains(&**tag))? = X400_ADDRESS;
     }
-    if let Ok(der) = limits.to_der()
-        && let Ok(sequence) = AnyRef::from_der(&der)
-    {
-        anchor.name_constraints = Some(sequence.value().to_vec().into());
+    (masked != der).then_some(masked)
+}
+
+/// The CAs that a client has sent, as the verifier gets them.
+#[derive(Debug)]
+pub(super) struct MaskedChain<'a> {
+    pub certificates: Vec<CertificateDer<'a>>,
+    /// For each masked certificate, its position and its original.
+    originals: Vec<(usize, &'a [u8])>,
+}
+
+impl<'a> MaskedChain<'a> {
+    pub fn new(chain: impl Iterator<Item = &'a [u8]>) -> MaskedChain<'a> {
+        let (mut certificates, mut originals) = (Vec::new(), Vec::new());
+        for der in chain {
+            let masked = mask(der);
+            originals.extend(masked.is_some().then_some((certificates.len(), der)));
+            certificates.push(masked.map_or_else(|| der.into(), Into::into));
+        }
+        MaskedChain { certificates, originals }
+    }
+
+    /// Returns the certificate whose signature counts for these signed fields, if they are masked. Two certificates may have
+    /// the same masked form, so the checks of the signature and of the constraints must both use this function.
+    pub fn original_of(&self, signed: &[u8]) -> Option<X509Certificate<'a>> {
+        let (_, der) = self.originals.iter().find(|(at, _)| signed_fields(&self.certificates[*at]) == Some(signed))?;
+        Some(X509Certificate::from_der(der).ok()?.1)
+    }
+}
+
+/// Returns the part of a certificate that its issuer has signed.
+pub(super) fn signed_fields(der: &[u8]) -> Option<&[u8]> {
+    SliceReader::new(AnyRef::from_der(der).ok()?.value()).ok()?.tlv_bytes().ok()
+}
+
+/// Verifies the signature of a masked certificate against the original bytes.
+#[derive(Debug)]
+pub(super) struct UnmaskingAlgorithm<'a>(pub &'a dyn SignatureVerificationAlgorithm, pub &'a MaskedChain<'a>);
+
+impl SignatureVerificationAlgorithm for UnmaskingAlgorithm<'_> {
+    fn verify_signature(&self, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let original = self.1.original_of(message);
+        self.0.verify_signature(
+            public_key,
+            original.as_ref().map_or(message, |it| it.tbs_certificate.as_ref()),
+            signature,
+        )
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.0.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.0.signature_alg_id()
     }
 }
 

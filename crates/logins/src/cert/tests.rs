@@ -152,6 +152,37 @@ fn a_ca_constrains_addresses_and_hosts_together() {
 }
 
 #[test]
+fn an_intermediate_ca_constrains_uris_and_addresses() {
+    let (root, mut params) = (new_root_ca("root"), authority_params("lower"));
+    // Permits the URIs and the email addresses of one domain.
+    let subtrees = [&b"\x30\x1c\xa0\x1a\x30\x0b\x86\x09shop.test"[..], b"\x30\x0b\x81\x09shop.test"].concat();
+    params.custom_extensions = vec![rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 30], subtrees)];
+    let lower = CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
+    // This copy has the same masked form, but constrains no URIs.
+    let mut forged = lower.der().to_vec();
+    let at = forged.windows(3).position(|bytes| bytes == b"\x86\x09s").unwrap();
+    forged[at] = 0x81;
+    for (uri, address, is_admitted) in [
+        ("spiffe://shop.test/web", "ann@shop.test", true),
+        ("spiffe://bank.test/web", "ann@shop.test", false),
+        ("spiffe://shop.test/web", "ann@bank.test", false),
+    ] {
+        let mut client = client_params("a");
+        client.subject_alt_names.push(rcgen::SanType::URI(uri.try_into().unwrap()));
+        client.subject_alt_names.push(rcgen::SanType::Rfc822Name(address.try_into().unwrap()));
+        let client = client.signed_by(&KeyPair::generate().unwrap(), &lower).unwrap().der().to_vec();
+        let admits = |cas: &[&[u8]]| {
+            let mut mount = mount(&root, json!({}));
+            mount.client.certificates = [&client[..]].iter().chain(cas).map(|der| der.to_vec()).collect();
+            mount.login("login", json!({})).is_ok()
+        };
+        assert_eq!(admits(&[lower.der()]), is_admitted, "{uri} {address}");
+        assert_eq!(admits(&[lower.der(), &forged]), is_admitted, "{uri} {address}");
+        assert!(!admits(&[&forged]) && (is_admitted || !admits(&[&forged, lower.der()])), "{uri} {address}");
+    }
+}
+
+#[test]
 fn an_outdated_ocsp_answer_does_not_hide_the_next_service() {
     let ca = new_root_ca("ca");
     let mut mount = mount(&ca, json!({"ocsp_enabled": true, "ocsp_servers_override": "http://a.test,http://b.test"}));

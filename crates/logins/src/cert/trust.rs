@@ -13,7 +13,7 @@ use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
 use super::client_cert::ClientCert;
 use super::crl_der::{SignedCrl, authority_key_id, subject_key_id};
 use super::crl_store::CrlSet;
-use super::name_constraints;
+use super::name_constraints::{self, MaskedChain, UnmaskingAlgorithm, signed_fields};
 use holdfast_backend::MountCache;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
@@ -133,10 +133,8 @@ impl TrustStore {
             given.iter().zip(&all).zip(revocation_flags(&all, lists)).filter(|(_, is_revoked)| !is_revoked)
         {
             if trusts_cas && read.is_ca() {
-                roots.add(der.clone()).map_err(|error| unfit(error.to_string()))?;
-                if let Some(anchor) = roots.roots.last_mut() {
-                    name_constraints::remove_from_anchor(anchor, read);
-                }
+                let masked = name_constraints::mask(der).map_or_else(|| der.clone(), Into::into);
+                roots.add(masked).map_err(|error| unfit(error.to_string()))?;
                 positions.push(trusted.len());
             }
             trusted.push(der.clone());
@@ -144,29 +142,34 @@ impl TrustStore {
         Ok(TrustStore { lists: lists.version.clone(), trusted, anchors: roots.roots, positions })
     }
 
-    /// Checks what Web PKI leaves out: the limits of the trusted CA, and the key usage of each CA.
-    fn check_path(&self, path: &VerifiedPath<'_>, now: UnixTime) -> Result<(), webpki::Error> {
+    /// Checks what Web PKI leaves out: the limits of the trusted CA, and the key usage and the masked constraints of each CA.
+    fn check_path(&self, path: &VerifiedPath<'_>, sent: &MaskedChain<'_>, now: UnixTime) -> Result<(), webpki::Error> {
         let may_sign = |ca: &X509Certificate<'_>| {
             ca.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
         };
-        let mut length = 0;
-        for ca in path.intermediate_certificates() {
-            match X509Certificate::from_der(&ca.der()) {
-                Ok((_, ca)) if may_sign(&ca) => length += u32::from(ca.subject().as_raw() != ca.issuer().as_raw()),
-                _ => return Err(webpki::Error::UnknownIssuer),
+        // The path begins at the client's certificate.
+        let encoded: Vec<_> =
+            [path.end_entity().der()].into_iter().chain(path.intermediate_certificates().map(|ca| ca.der())).collect();
+        let (mut below, mut length) = (Vec::new(), 0);
+        for der in &encoded {
+            let original = sent.original_of(signed_fields(der).ok_or(webpki::Error::BadDer)?);
+            let read = original.or_else(|| Some(X509Certificate::from_der(der).ok()?.1));
+            let read = read.ok_or(webpki::Error::UnknownIssuer)?;
+            if !below.is_empty() {
+                if !may_sign(&read) || !below.iter().all(|lower| name_constraints::permits_names(&read, lower)) {
+                    return Err(webpki::Error::UnknownIssuer);
+                }
+                length += u32::from(read.subject().as_raw() != read.issuer().as_raw());
             }
+            below.push(read);
         }
-        let below: Vec<_> =
-            path.intermediate_certificates().map(|ca| ca.der()).chain([path.end_entity().der()]).collect();
         let allows_path = |ca: &X509Certificate<'_>| {
             let length_max = ca.basic_constraints().ok().flatten().and_then(|basic| basic.value.path_len_constraint);
             let usage = ca.extended_key_usage().ok().flatten();
             is_valid_at(ca, now)
                 && may_sign(ca)
                 && !has_unknown_critical_extension(ca)
-                && below.iter().all(|der| {
-                    X509Certificate::from_der(der).is_ok_and(|(_, read)| name_constraints::permits_names(ca, &read))
-                })
+                && below.iter().all(|lower| name_constraints::permits_names(ca, lower))
                 && length_max.is_none_or(|most| length <= most)
                 && usage.is_none_or(|usage| usage.value.client_auth || usage.value.any)
         };
@@ -186,15 +189,16 @@ impl TrustStore {
             return is_valid_at(&shown.parsed, now);
         }
         let is_usable = |der: &&Vec<u8>| X509Certificate::from_der(der).is_ok_and(|(_, read)| !lists.is_revoked(&read));
-        let others: Vec<CertificateDer<'_>> =
-            chain.iter().skip(1).filter(is_usable).map(|der| CertificateDer::from(&der[..])).collect();
+        let sent = MaskedChain::new(chain.iter().skip(1).filter(is_usable).map(Vec::as_slice));
+        let unmasking = Vec::from_iter(ALGORITHMS.iter().map(|algorithm| UnmaskingAlgorithm(*algorithm, &sent)));
+        let algorithms = Vec::from_iter(unmasking.iter().map(|it| it as &dyn SignatureVerificationAlgorithm));
         let moment = Moment::since_unix_epoch(Duration::from_secs(now.seconds().max(0).unsigned_abs()));
-        let (own, check) = (as_version3(shown.der), |path: &VerifiedPath<'_>| self.check_path(path, now));
+        let (own, check) = (as_version3(shown.der), |path: &VerifiedPath<'_>| self.check_path(path, &sent, now));
         EndEntityCert::try_from(&own).is_ok_and(|own| {
             own.verify_for_usage(
-                *ALGORITHMS,
+                &algorithms,
                 &self.anchors,
-                &others,
+                &sent.certificates,
                 moment,
                 KeyUsage::client_auth(),
                 None,
