@@ -8,6 +8,7 @@ use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{LogThrottle, Metric};
 use holdfast_raft::MemberStatus;
 use holdfast_raft::conditions::NodeCondition;
+use holdfast_raft::types::Incarnation;
 
 /// Time after which a standby that applies no entry blames its disk. A compaction can delay it for seconds.
 const STALL_MS: u64 = 30_000;
@@ -15,11 +16,30 @@ const STALL_MS: u64 = 30_000;
 /// A node has the condition `NoFiles` if its listeners have lacked files for this time, and until they have not for as long.
 const NO_FILES_MS: u64 = 2000;
 
+/// A joining node and the members refuse each other until all know of the join, and a refused link pauses for five seconds.
+const JOIN_MS: u64 = 10_000;
+
+/// The uptime from which a failed connection to each member counts. It is `None` before the first sample.
+#[derive(Default)]
+struct JoinTimes(Option<BTreeMap<Incarnation, u64>>);
+
+impl JoinTimes {
+    fn update(&mut self, members: impl Iterator<Item = Incarnation>, now: u64) {
+        let due = |id| self.0.as_ref().map_or(now, |known| known.get(&id).copied().unwrap_or(now + JOIN_MS));
+        self.0 = Some(members.map(|id| (id, due(id))).collect());
+    }
+
+    fn is_joining(&self, member: Incarnation, now: u64) -> bool {
+        self.0.as_ref().and_then(|known| known.get(&member)).is_some_and(|due| now < *due)
+    }
+}
+
 #[derive(Default)]
 pub(super) struct DependencyRecorder {
     /// The uptime of the last record of each part and reason.
     recorded_ms: BTreeMap<(Part, &'static str), u64>,
     throttle: LogThrottle,
+    joins: JoinTimes,
     /// The applied index, and the last uptime at which no entry was overdue.
     progress: (u64, u64),
     /// The uptimes of the first and the last connection of a series for which a listener had no file.
@@ -56,12 +76,13 @@ impl DependencyRecorder {
     pub(super) fn record_failures(&mut self, core: &Core, members: &[MemberStatus]) {
         report_conditions(core);
         self.report_stalled_state(core);
-        for member in members {
+        let now = core.journal.uptime_ms();
+        self.joins.update(members.iter().map(|member| member.incarnation), now);
+        for member in members.iter().filter(|member| !self.joins.is_joining(member.incarnation, now)) {
             if let Some(error) = core.raft.transport().last_dial_error(member.incarnation) {
                 core.metrics.report_dependency_failure(Part::Member, &format!("{} at {error}", member.label), &error);
             }
         }
-        let now = core.journal.uptime_ms();
         self.recorded_ms.retain(|_, at| now < *at + DEPENDENCY_MS);
         let failures = core.metrics.take_dependency_failures();
         self.report_lack_of_files(core, failures.contains_key(&(Part::Listener, "open_files")), now);
@@ -95,5 +116,20 @@ fn report_conditions(core: &Core) {
         };
         let verdict = condition.verdict();
         core.metrics.report_dependency_failure(part, verdict.name, &error.as_deref().unwrap_or(verdict.summary));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_member_gets_time_to_connect() {
+        let mut joins = JoinTimes::default();
+        joins.update([1].into_iter(), 0);
+        for (now, expected) in [(5, [false, true]), (JOIN_MS, [false, true]), (JOIN_MS + 5, [false, false])] {
+            joins.update([1, 2].into_iter(), now);
+            assert_eq!([1, 2].map(|member| joins.is_joining(member, now)), expected, "{now}");
+        }
     }
 }
