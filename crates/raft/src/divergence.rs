@@ -6,10 +6,10 @@
 //! |---|---|
 //! | a leader has another term at a committed index | in each of its messages, by `transport/raft_server.rs` |
 //! | the states differ after the same index | with each read index, by [`ReadPoint::reach`] |
-//! | this node has applied more than the leader's log holds | with each read index, by [`Raft::divergence_answer`] |
+//! | this node has applied more than the leader's log holds | with each read index, by the leader's answer |
 //!
-//! No evidence depends on time or lag. A [`Raft::divergence_question`] follows the request for a read index, and
-//! its [`Raft::divergence_answer`] follows the reply.
+//! No evidence depends on time or lag. Each [`Raft::read_question`] has a [`Question`], and its [`Answer`] follows the
+//! read index.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
-struct Question {
+pub(crate) struct Question {
     /// The last index that the node had applied before it asked.
     applied: u64,
     /// The node, and its [`Raft::compared_index`]. They are only for the leader's status.
@@ -81,23 +81,19 @@ impl Raft {
         self.inner().reads.members_compared.lock().get(&member).copied().filter(|index| *index > 0)
     }
 
-    /// Returns the bytes to append to a request for a read index.
-    pub fn divergence_question(&self) -> Vec<u8> {
+    pub(crate) fn divergence_question(&self) -> Question {
         let (node, compared) = (self.identity().incarnation(), self.compared_index());
-        encode(&Question { applied: self.state().observed_index(), node, compared }).into()
+        Question { applied: self.state().observed_index(), node, compared }
     }
 
-    /// Returns the bytes to append to the reply. A quorum must have confirmed `read_index` after `question` arrived: only
-    /// then must this log have all entries that the other node had applied.
-    ///
-    /// # Errors
-    /// If the question is malformed, or the state is faulted.
-    pub async fn divergence_answer(&self, question: &[u8], read_index: u64) -> Result<Vec<u8>, ReadIndexError> {
-        if question.is_empty() {
-            return Ok(Vec::new());
-        }
-        let Question { applied, node, compared } =
-            postcard::from_bytes(question).map_err(|_| ReadIndexError("a malformed question".into()))?;
+    /// Returns the encoded [`Answer`], once this node has applied `read_index`. A quorum must have confirmed that index
+    /// after the question was made: only then must this log have all entries that the other node had applied.
+    pub(crate) async fn divergence_answer(
+        &self,
+        question: Question,
+        read_index: u64,
+    ) -> Result<Vec<u8>, ReadIndexError> {
+        let Question { applied, node, compared } = question;
         self.inner().reads.members_compared.lock().insert(node, compared);
         let end = self.log_end().map_or(0, |end| end.index).max(read_index);
         if applied > end {
@@ -117,10 +113,9 @@ impl ReadPoint {
         ReadPoint { index, answer: None }
     }
 
-    /// Reads the [`Raft::divergence_answer`] that came with a read index. Returns `None` if it is malformed.
+    /// Reads the result of [`Raft::answer_read_question`]. Returns `None` if it is malformed.
     pub fn from_leader(leader: Incarnation, index: u64, answer: &[u8]) -> Option<ReadPoint> {
-        let answer = if answer.is_empty() { None } else { Some((leader, postcard::from_bytes(answer).ok()?)) };
-        Some(ReadPoint { index, answer })
+        Some(ReadPoint { index, answer: Some((leader, postcard::from_bytes(answer).ok()?)) })
     }
 
     /// Waits until this node has applied the index, and compares its state with the leader's. Returns the index, or

@@ -19,6 +19,14 @@ pub struct ReadBatcher<T>(Arc<Mutex<WaiterQueue<T>>>);
 struct WaiterQueue<T> {
     running: bool,
     waiters: Vec<oneshot::Sender<Result<T, ReadIndexError>>>,
+    /// Number of callers that the last confirmation has served.
+    last_round: usize,
+}
+
+impl<T> WaiterQueue<T> {
+    fn expects_company(&self) -> bool {
+        self.last_round.max(self.waiters.len()) > 1
+    }
 }
 
 impl<T: Clone + Send + 'static> ReadBatcher<T> {
@@ -49,7 +57,10 @@ impl<T: Clone + Send + 'static> ReadBatcher<T> {
         // If this task is aborted, the waiting callers get an error, and the next caller starts a new task.
         let mut running = RunGuard(Some(self.clone()));
         loop {
-            gather_callers(|| self.lock().waiters.len()).await;
+            // A lone client would wait for turns in which nobody comes.
+            if self.lock().expects_company() {
+                gather_callers(|| self.lock().waiters.len()).await;
+            }
             let waiters = {
                 let mut waiting = self.lock();
                 if waiting.waiters.is_empty() {
@@ -58,6 +69,7 @@ impl<T: Clone + Send + 'static> ReadBatcher<T> {
                     running.0 = None;
                     return;
                 }
+                waiting.last_round = waiting.waiters.len();
                 std::mem::take(&mut waiting.waiters)
             };
             let answer = confirm().await;

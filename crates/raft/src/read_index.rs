@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use openraft::{RaftState, ReadPolicy};
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::{ReadPolicy, ServerState};
 
 use crate::Raft;
-use crate::divergence::{self, ReadPoint};
+use crate::divergence::{self, Question, ReadPoint};
 use crate::error::ReadIndexError;
 use crate::read_batcher::ReadBatcher;
 use crate::transport::MessageKind;
-use crate::types::{Incarnation, TypeConfig};
+use crate::transport::messages::encode;
+use crate::types::{Incarnation, StoredMembership, Vote};
 use holdfast_base::runtime::delay::{DelayPoint, delay};
 use holdfast_base::sync::Mutex;
 
@@ -39,6 +41,14 @@ impl ReadIndexState {
     }
 }
 
+/// The vote and the voters of this node as the leader.
+struct Leadership {
+    vote: Vote,
+    /// An index that is committed in this term.
+    committed: u64,
+    membership: Arc<StoredMembership>,
+}
+
 /// Number of read indexes that one caller takes, if this node lacks the hashes to compare them.
 const ATTEMPTS: usize = 3;
 
@@ -50,9 +60,14 @@ impl Raft {
     /// If no leader can confirm this before a deadline, or if this node has diverged.
     pub async fn read_index(&self) -> Result<u64, ReadIndexError> {
         for _ in 0..ATTEMPTS {
-            let raft = self.clone();
             delay(DelayPoint::ReadIndex).await;
-            let point = self.inner().reads.batcher.get(move || raft.clone().confirm_read_point()).await?;
+            let point = match self.read_index_of_sole_voter() {
+                Some(index) => ReadPoint::own(index),
+                None => {
+                    let raft = self.clone();
+                    self.inner().reads.batcher.get(move || raft.clone().confirm_read_point()).await?
+                }
+            };
             delay(DelayPoint::ReadIndex).await;
             if let Some(index) = point.reach(self).await? {
                 return Ok(index);
@@ -65,16 +80,9 @@ impl Raft {
         divergence::check_not_diverged(&self)?;
         match self.leader() {
             Some(leader) if leader == self.inner().identity.incarnation() => {
-                let confirmed = async {
-                    match self.confirm_by_votes().await {
-                        Some(index) => Ok(index),
-                        None => self.confirm_leadership().await,
-                    }
-                };
-                match tokio::time::timeout(self.timing().max_leaderless_time(), confirmed).await {
-                    Ok(answer) => answer.map(ReadPoint::own),
-                    Err(_) => Err(ReadIndexError("no quorum answered in time".into())),
-                }
+                let confirmed =
+                    tokio::time::timeout(self.timing().max_leaderless_time(), self.confirm_leadership(None));
+                confirmed.await.map_err(|_| ReadIndexError("no quorum answered in time".into()))?.map(ReadPoint::own)
             }
             Some(leader) => self.ask_for_read_point(leader).await,
             None => Err(ReadIndexError("there is no leader".into())),
@@ -82,7 +90,7 @@ impl Raft {
     }
 
     pub(crate) async fn ask_for_read_point(&self, leader: Incarnation) -> Result<ReadPoint, ReadIndexError> {
-        let (question, deadline) = (self.divergence_question(), self.timing().max_leaderless_time());
+        let (question, deadline) = (self.read_question(), self.timing().max_leaderless_time());
         let reply = self.transport().call(leader, MessageKind::ReadIndex, question.into(), deadline).await;
         let reply = reply.map_err(|error| ReadIndexError(error.to_string()))?;
         let point = reply
@@ -96,60 +104,93 @@ impl Raft {
         let raft = self.clone();
         self.transport().register(
             MessageKind::ReadIndex,
-            Arc::new(move |_, question| {
+            Arc::new(move |peer, question| {
                 let raft = raft.clone();
                 Box::pin(async move {
-                    let reply = async {
-                        let index = raft.read_index_for_peer().await?;
-                        let answer = raft.divergence_answer(&question, index).await?;
-                        Ok::<_, ReadIndexError>([&index.to_be_bytes()[..], &answer].concat().into())
-                    };
                     // The asking node waits no longer than this.
-                    let reply = tokio::time::timeout(raft.timing().max_leaderless_time(), reply).await;
-                    reply.map_err(|_| "no quorum answered in time")?.map_err(|error| error.to_string())
+                    let deadline = raft.timing().max_leaderless_time();
+                    let reply = tokio::time::timeout(deadline, raft.answer_read_question(peer.incarnation, &question));
+                    let reply = reply.await.map_err(|_| "no quorum answered in time")?;
+                    let (index, answer) = reply.map_err(|error| error.to_string())?;
+                    Ok([&index.to_be_bytes()[..], &answer].concat().into())
                 })
             }),
         );
     }
 
-    /// Returns an index that a quorum has confirmed after this call began; only for the leader. Returns `None` if
-    /// openraft must be asked: it handles the cases that no voter follows, or that nothing is committed yet in this
-    /// term.
-    async fn confirm_by_votes(&self) -> Option<u64> {
-        let own = self.inner().identity.incarnation();
-        // A leader acknowledges only applied entries, so reads need not wait for entries that are committed but not
-        // applied.
-        let seen = self.inner().state.observed_index();
-        let (sender, receiver) = tokio::sync::oneshot::channel();
-        // This reads openraft's own state: its metrics may be outdated, and a quorum of former members proves nothing.
-        let look = move |state: &RaftState<TypeConfig>| {
-            let vote = *state.vote_ref();
-            let leads = vote.committed && vote.leader_id.voted_for == own;
-            let committed = state.local_committed().filter(|id| leads && id.leader_id.term == vote.leader_id.term);
-            let voters = state.membership_state.effective().membership().get_joint_config();
-            let _ = sender.send(committed.map(|id| (vote, id.index, voters.clone())));
-        };
-        self.inner().openraft.external_request(look).await.ok()?;
-        let (vote, committed, voters) = receiver.await.ok()??;
-        let floor = self.inner().reads.floor.lock().min_index(vote.leader_id.term, committed);
-        let deadline = self.inner().options.timing.heartbeat;
-        self.inner().transport.is_confirmed_by_quorum(vote, &voters, deadline).await.then(|| seen.max(floor))
+    /// Returns the bytes that ask the leader for a read index. Call this after the reads have begun: this node's vote then
+    /// counts for their quorum (ADR 16).
+    pub fn read_question(&self) -> Vec<u8> {
+        // The vote comes second. It then also shows that no later leader has sent the applied entries.
+        let question = self.divergence_question();
+        let followed = self.inner().log.followed_vote().filter(|_| self.fault().is_none());
+        encode(&(question, followed.map(|followed| followed.vote))).into()
     }
 
-    /// Returns a read index for another node, once this node has applied it; only for the leader. So reads here
-    /// include everything that the other node returns up to that index.
-    pub async fn read_index_for_peer(&self) -> ReadIndexResult {
-        let index = self.confirm_leadership().await?;
-        self.inner().state.wait_applied(index).await.map_err(|error| ReadIndexError(error.to_string()))?;
-        Ok(index)
+    /// Answers the [`Raft::read_question`] of `asker`; only for the leader. Returns a read index, and the bytes for
+    /// [`ReadPoint::from_leader`]. This node has applied the index, so its reads include everything that `asker` returns
+    /// up to there.
+    ///
+    /// # Errors
+    /// If the question is malformed, or no quorum confirms this leader.
+    pub async fn answer_read_question(
+        &self,
+        asker: Incarnation,
+        question: &[u8],
+    ) -> Result<(u64, Vec<u8>), ReadIndexError> {
+        let (question, vote) = postcard::take_from_bytes::<Question>(question)
+            .map_err(|_| ReadIndexError("a malformed question".into()))?;
+        // A node of 0.5.0 sends no vote.
+        let vote = postcard::from_bytes::<Option<Vote>>(vote).ok().flatten();
+        let index = self.confirm_leadership(vote.map(|vote| (asker, vote))).await?;
+        Ok((index, self.divergence_answer(question, index).await?))
     }
 
-    /// Returns an index that a quorum has confirmed after this call began; only for the leader. The followers also
-    /// learn which entries are committed.
-    async fn confirm_leadership(&self) -> ReadIndexResult {
+    /// Returns an index that a quorum has confirmed after this call began; only for the leader. `witness` is a node that
+    /// has reported its vote after the read began.
+    async fn confirm_leadership(&self, witness: Option<(Incarnation, Vote)>) -> ReadIndexResult {
+        if let Some(leadership) = self.leadership() {
+            let (index, deadline) = (self.leader_read_index(&leadership), self.timing().heartbeat);
+            let witness = witness.filter(|(_, vote)| *vote == leadership.vote).map(|(node, _)| node);
+            let voters = leadership.membership.membership().get_joint_config();
+            if self.transport().is_confirmed_by_quorum(leadership.vote, voters, witness, deadline).await {
+                return Ok(index);
+            }
+        }
+        // openraft handles the cases that no voter follows, or that nothing is committed yet in this term.
         let read = self.inner().openraft.get_read_log_id(ReadPolicy::ReadIndex).await;
         let (read, _) = read.map_err(|error| ReadIndexError(error.to_string()))?;
         Ok(read.index())
+    }
+
+    /// A sole voter is its own quorum, so it asks nobody.
+    fn read_index_of_sole_voter(&self) -> Option<u64> {
+        let leadership = self.leadership()?;
+        let own = leadership.vote.leader_id.voted_for;
+        let is_sole = leadership.membership.membership().voter_ids().all(|voter| voter == own);
+        is_sole.then(|| self.leader_read_index(&leadership))
+    }
+
+    /// Returns `None` unless this node leads and has committed an entry of its term.
+    fn leadership(&self) -> Option<Leadership> {
+        let (vote, membership) = {
+            let metrics = self.inner().openraft.metrics();
+            let metrics = metrics.borrow_watched();
+            let leads = metrics.state == ServerState::Leader && metrics.current_term == metrics.vote.leader_id.term;
+            (leads && metrics.running_state.is_ok()).then(|| (metrics.vote, Arc::clone(&metrics.membership_config)))?
+        };
+        // The metrics may be outdated, and a quorum of former members proves nothing. The log has each vote and each
+        // membership before another node learns of it.
+        let followed = self.inner().log.followed_vote().filter(|followed| followed.vote == vote)?;
+        let has_last_membership = followed.last_membership <= membership.log_id().map(|id| id.index);
+        let is_own = vote.committed && vote.leader_id.voted_for == self.identity().incarnation();
+        (is_own && has_last_membership).then_some(Leadership { vote, committed: followed.committed, membership })
+    }
+
+    /// A leader acknowledges only applied entries, so reads need not wait for entries that are committed but not applied.
+    fn leader_read_index(&self, leadership: &Leadership) -> u64 {
+        let floor = self.inner().reads.floor.lock().min_index(leadership.vote.leader_id.term, leadership.committed);
+        floor.max(self.state().observed_index())
     }
 }
 
@@ -192,9 +233,10 @@ mod tests {
 
     use super::*;
     use crate::command::CommandBody;
-    use crate::testing::setup_at;
+    use crate::testing::{cluster, setup_at, wait_until};
     use crate::transport::testing::{TestNet, handler_from, join_test_cluster};
     use crate::transport::wire::AppendReply;
+    use crate::types::TypeConfig;
     use holdfast_base::runtime::Runtime;
     use holdfast_base::runtime::mem_disk::MemDisk;
 
@@ -245,5 +287,26 @@ mod tests {
         assert!(index >= written.index, "{index} is before the write at {}", written.index);
         leader.stop().await;
         follower.stop().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_standby_and_its_leader_are_a_quorum_of_three() {
+        let [a, b, c] = cluster().await;
+        let written = a.raft.propose(CommandBody::Noop).await.unwrap();
+        wait_until("the standby has the write", || b.raft.state().applied() >= written.index).await;
+        for follower in [&b, &c] {
+            follower.raft.transport().decline(MessageKind::Heartbeat);
+            follower.raft.transport().decline(MessageKind::Append);
+        }
+        assert_eq!(b.raft.read_index().await, Ok(written.index));
+
+        let question = || b.raft.divergence_question();
+        let vote = a.raft.leadership().unwrap().vote;
+        let later = Vote::new_committed(vote.leader_id.term + 1, c.id());
+        for question in [encode(&(question(), Some(later))), encode(&(question(), None::<Vote>)), encode(&question())] {
+            let deadline = a.raft.timing().max_leaderless_time() * 2;
+            let reply = b.raft.transport().call(a.id(), MessageKind::ReadIndex, question, deadline).await;
+            assert!(reply.is_err(), "{reply:?}");
+        }
     }
 }

@@ -28,7 +28,7 @@ const QUEUED_READS: usize = 16 * BATCH_READS;
 const REMEMBERED_COUNTS: usize = 1 << 16;
 
 /// A read, with all that decides about its rate limits. A message is a list of these, followed by a
-/// [`Raft::divergence_question`].
+/// [`Raft::read_question`].
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CountedRead {
     pub(crate) id: u128,
@@ -45,7 +45,7 @@ impl CountedRead {
     }
 }
 
-/// The active node's answer to a list of reads. A [`Raft::divergence_answer`] follows it.
+/// The active node's answer to a list of reads. The bytes of [`Raft::answer_read_question`] follow it.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CountReply {
     pub(crate) read_index: u64,
@@ -126,7 +126,7 @@ impl ReadQueue {
 async fn ask_leader(raft: &Raft, reads: &[CountedRead]) -> Option<(ReadPoint, Vec<Option<Allowance>>)> {
     let leader = raft.leader().filter(|leader| *leader != raft.identity().incarnation())?;
     let (mut body, deadline) = (postcard::to_extend(reads, Vec::new()).ok()?, raft.timing().max_leaderless_time());
-    body.extend(raft.divergence_question());
+    body.extend(raft.read_question());
     let reply = raft.transport().call(leader, MessageKind::CountedReads, body.into(), deadline).await.ok()?;
     let (CountReply { read_index, allowances }, answer) = postcard::take_from_bytes(&reply).ok()?;
     Some((ReadPoint::from_leader(leader, read_index, answer)?, allowances))

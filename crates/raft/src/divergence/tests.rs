@@ -73,15 +73,17 @@ async fn only_hashes_of_equal_indexes_are_compared() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn older_releases_get_and_give_bare_read_indexes() {
+async fn a_question_needs_no_vote_and_an_answer_must_be_whole() {
     let [a, b] = cluster().await;
     let index = write(&a.raft, "one").await;
-    let reply = b.raft.transport().call(a.id(), MessageKind::ReadIndex, Bytes::new(), DEADLINE).await;
-    assert_eq!(reply.unwrap()[..], index.to_be_bytes());
-    reply_with(&a, index, Bytes::new());
-    assert_eq!(b.raft.read_index().await, Ok(index));
-    reply_with(&a, index, Bytes::from_static(&[9]));
-    assert_eq!(b.raft.read_index().await, Err(ReadIndexError("a malformed answer".into())));
+    // A node of 0.5.0 asks like this.
+    let question = encode(&b.raft.divergence_question());
+    let reply = b.raft.transport().call(a.id(), MessageKind::ReadIndex, question, DEADLINE).await;
+    assert_eq!(reply.unwrap()[..8], index.to_be_bytes());
+    for answer in [Bytes::new(), Bytes::from_static(&[9])] {
+        reply_with(&a, index, answer);
+        assert_eq!(b.raft.read_index().await, Err(ReadIndexError("a malformed answer".into())));
+    }
     assert_eq!(b.raft.fault(), None);
 }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::time::Duration;
 
+use openraft::EntryPayload;
 use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
 
@@ -24,6 +25,8 @@ pub(super) struct LogMemory {
     /// Whether `committed` has changed since it was last put into a group.
     pub(super) committed_changed: bool,
     pub(super) purged: Option<LogId>,
+    /// Index of the last membership that this process has appended; `None` if there is none, or if it was truncated.
+    pub(super) last_membership: Option<u64>,
     /// The last entry in the state at the start. `committed` may be older, because nothing waits for its sync.
     applied_at_start: Option<LogId>,
     /// All entries after `purged`.
@@ -147,6 +150,9 @@ impl LogMemory {
                 format!("entry {index} appended to a log whose next index is {expected}"),
             ));
         }
+        if matches!(entry.payload, EntryPayload::Membership(_)) {
+            self.last_membership = Some(index);
+        }
         self.slots.push_back(EntryLocation { term: entry.log_id.leader_id.term, position: UNWRITTEN, len: 0 });
         self.recent_bytes += frame::entry_len(&entry);
         self.recent.push_back(entry.clone());
@@ -165,6 +171,7 @@ impl LogMemory {
                 self.recent_bytes -= frame::entry_len(&entry);
             }
         }
+        self.last_membership = self.last_membership.filter(|index| *index < next);
         self.durable = self.durable.min(next);
         self.in_flight = self.in_flight.min(next);
         self.push(QueueItem::Truncate(after));

@@ -143,6 +143,15 @@ pub(crate) async fn remove_spare_segment(disk: &Disk, dir: &Path) {
     let _ = disk.remove(&segment::spare_path(dir)).await;
 }
 
+/// A vote, and the log's progress at the same moment.
+pub(crate) struct FollowedVote {
+    pub vote: Vote,
+    /// An index in the vote's term.
+    pub committed: u64,
+    /// Index of the last membership that this process has appended.
+    pub last_membership: Option<u64>,
+}
+
 impl Log {
     /// Opens the log in `dir`, or creates one, and starts its writer.
     ///
@@ -349,12 +358,18 @@ impl Log {
         since.map_or(Duration::ZERO, |since| self.shared.clock.boot().saturating_sub(since))
     }
 
-    /// Returns whether `vote` is the last vote that this node was asked to save, and an entry is committed in its
-    /// term. No other node learns of a vote before it is saved.
-    pub fn is_following_vote(&self, vote: &Vote) -> bool {
+    /// Returns the last vote that this node was asked to save, if an entry is committed in its term. No other node learns
+    /// of a vote before it is saved.
+    pub(crate) fn followed_vote(&self) -> Option<FollowedVote> {
         let memory = self.shared.memory();
-        let is_settled = memory.committed.is_some_and(|id| id.leader_id.term == vote.leader_id.term);
-        is_settled && memory.fault.is_none() && memory.voted.as_ref() == Some(vote)
+        let vote = memory.voted.filter(|_| memory.fault.is_none())?;
+        let committed = memory.committed.filter(|id| id.leader_id.term == vote.leader_id.term)?;
+        Some(FollowedVote { vote, committed: committed.index, last_membership: memory.last_membership })
+    }
+
+    /// Returns whether `vote` is the [`Log::followed_vote`].
+    pub fn is_following_vote(&self, vote: &Vote) -> bool {
+        self.followed_vote().is_some_and(|followed| followed.vote == *vote)
     }
 
     /// Describes how the leader with `vote`, whose log has the entries `ids`, contradicts a committed entry. A leader

@@ -12,6 +12,7 @@ use super::messages::{decode, encode};
 use super::wire::AppendReply;
 use super::{MessageKind, Transport};
 use crate::types::{Incarnation, TypeConfig, Vote};
+use holdfast_base::runtime::failpoint::plant;
 
 /// Time after which the remaining voters are asked too.
 const PATIENCE: Duration = Duration::from_millis(1);
@@ -27,29 +28,34 @@ pub(super) fn is_confirmation_request(append: &AppendEntriesRequest<TypeConfig>)
 }
 
 impl Transport {
-    /// Returns whether a majority of each of these sets of voters follows this node's vote. All answers are requested
-    /// after this call began. The voters that answered fastest last time are asked first, and no more than a majority
-    /// needs.
+    /// Returns whether a majority of each of these sets of voters follows this node's vote. `witness` has confirmed that
+    /// already. All other answers are requested after this call began. The voters that answered fastest last time are
+    /// asked first, and no more than a majority needs.
     pub(crate) async fn is_confirmed_by_quorum(
         &self,
         vote: Vote,
         voters: &[BTreeSet<Incarnation>],
+        witness: Option<Incarnation>,
         deadline: Duration,
     ) -> bool {
-        let own = self.identity().incarnation();
+        let mut followers: BTreeSet<Incarnation> = witness.into_iter().chain([self.identity().incarnation()]).collect();
         let is_enough = |some: &BTreeSet<Incarnation>| voters.iter().all(|set| is_majority(some, set));
+        plant!("witness-is-a-quorum" if witness.is_some(), return true);
+        if is_enough(&followers) {
+            return true;
+        }
         let question = encode(&confirmation_request(vote));
         let ask = |voter: Incarnation| {
             let question = question.clone();
             async move { (voter, self.call(voter, MessageKind::Heartbeat, question, deadline).await) }
         };
-        let mut later: BTreeSet<Incarnation> = voters.iter().flatten().copied().filter(|voter| *voter != own).collect();
+        let mut later: BTreeSet<Incarnation> =
+            voters.iter().flatten().copied().filter(|voter| !followers.contains(voter)).collect();
         let mut answers = FuturesUnordered::new();
         let quick = self.0.fastest_voters.lock().clone();
         if is_enough(&quick) {
             answers.extend(quick.iter().filter(|voter| later.remove(voter)).map(|voter| ask(*voter)));
         }
-        let mut followers = BTreeSet::from([own]);
         let patience = tokio::time::sleep(PATIENCE);
         tokio::pin!(patience);
         while !is_enough(&followers) {
@@ -69,7 +75,8 @@ impl Transport {
                 answers.extend(std::mem::take(&mut later).into_iter().map(ask));
             }
         }
-        if followers != quick {
+        // A witness has not shown that it answers fast.
+        if witness.is_none() && followers != quick {
             *self.0.fastest_voters.lock() = followers;
         }
         true
@@ -125,13 +132,33 @@ mod tests {
                 count_confirmations(&nodes[fails], Err("no".into())),
             ];
             let take_counts = || questions.each_ref().map(|count| count.swap(0, Ordering::SeqCst));
-            assert!(leader.is_confirmed_by_quorum(vote, &voters, DEADLINE).await);
+            assert!(leader.is_confirmed_by_quorum(vote, &voters, None, DEADLINE).await);
             deliver().await;
             take_counts();
             // A single poll sends the first questions, and no timer can fire during it.
-            assert_eq!(leader.is_confirmed_by_quorum(vote, &voters, DEADLINE).now_or_never(), None);
+            assert_eq!(leader.is_confirmed_by_quorum(vote, &voters, None, DEADLINE).now_or_never(), None);
             deliver().await;
             assert_eq!(take_counts(), [1, 0], "n{follows} has answered last time");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_witness_counts_once_in_each_set_that_has_it() {
+        let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
+        let nodes = cluster(&net, directory.path(), 5).await;
+        nodes.iter().for_each(|node| drop(count_confirmations(node, Err("no".into()))));
+        let set = |places: &[usize]| BTreeSet::from_iter(places.iter().map(|place| nodes[*place].id()));
+        let (leader, vote) = (&nodes[0].transport, Vote::new_committed(1, nodes[0].id()));
+        for (voters, is_enough) in [
+            (vec![set(&[0, 1, 2])], true),
+            (vec![set(&[0, 1, 2]), set(&[0, 1, 3])], true),
+            (vec![set(&[0, 2, 3])], false),
+            (vec![set(&[0, 1, 2]), set(&[0, 2, 3])], false),
+            (vec![set(&[1, 2, 3])], false),
+            (vec![set(&[0, 1, 2, 3, 4])], false),
+        ] {
+            let is_confirmed = leader.is_confirmed_by_quorum(vote, &voters, Some(nodes[1].id()), DEADLINE).await;
+            assert_eq!(is_confirmed, is_enough, "{voters:?}");
         }
     }
 

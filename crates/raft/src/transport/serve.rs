@@ -217,7 +217,7 @@ impl RequestServer {
             return;
         }
         // Reads wait for these requests, and most are answered at once: a task would cost more than the answer.
-        if kind == MessageKind::Heartbeat
+        if matches!(kind, MessageKind::Heartbeat | MessageKind::ReadIndex)
             && flags & ONE_WAY == 0
             && let Some(result) = (&mut future).now_or_never()
         {

@@ -17,6 +17,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::box_in_place;
 
 use holdfast_raft::transport::MessageKind;
+use holdfast_raft::types::Incarnation;
 
 impl Attempt<'_> {
     /// Counts the request for the rate limits, once in all its attempts, and refuses it if it exceeds one.
@@ -79,18 +80,18 @@ pub fn serve_counted_reads(core: &Core) {
     let (transport, core) = (core.raft.transport(), core.clone());
     transport.register(
         MessageKind::CountedReads,
-        Arc::new(move |_, message| {
+        Arc::new(move |peer, message| {
             let core = core.clone();
             Box::pin(async move {
                 let deadline = core.raft.timing().max_leaderless_time();
-                let reply = tokio::time::timeout(deadline, count_reads(&core, &message)).await;
+                let reply = tokio::time::timeout(deadline, count_reads(&core, peer.incarnation, &message)).await;
                 reply.map_err(|_| "no quorum answered in time")?.map_err(|error| error.to_string())
             })
         }),
     );
 }
 
-async fn count_reads(core: &Core, message: &[u8]) -> Result<Bytes> {
+async fn count_reads(core: &Core, standby: Incarnation, message: &[u8]) -> Result<Bytes> {
     let malformed = |error: postcard::Error| Error::Internal(format!("malformed list of reads: {error}"));
     let (reads, question) = postcard::take_from_bytes::<Vec<CountedRead>>(message).map_err(malformed)?;
     let unsealed = core.node.require_unsealed().await?;
@@ -112,8 +113,7 @@ async fn count_reads(core: &Core, message: &[u8]) -> Result<Bytes> {
         }
         allowances.push(allowance);
     }
-    let read_index = core.raft.read_index_for_peer().await.map_err(|_| Error::Standby)?;
-    let answer = core.raft.divergence_answer(question, read_index).await.map_err(|_| Error::Standby)?;
+    let (read_index, answer) = core.raft.answer_read_question(standby, question).await.map_err(|_| Error::Standby)?;
     // Another leader in between could have changed the rules.
     if !core.node.is_active_in(term) {
         return Err(Error::Standby);
