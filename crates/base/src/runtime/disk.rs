@@ -190,6 +190,14 @@ pub trait FileSource: Send + Sync + 'static {
             Err(AppendError { error, cut_to: cut.is_err().then_some(len) })
         })
     }
+    /// Calls [`FileSource::append_whole`] and then [`FileSource::sync`], as one job if that is cheaper. The inner result
+    /// is that of the sync.
+    fn append_and_sync(&self, bytes: Bytes, cut_to: Option<u64>) -> BoxFuture<'_, Result<io::Result<()>, AppendError>> {
+        Box::pin(async move {
+            self.append_whole(bytes, cut_to).await?;
+            Ok(self.sync().await)
+        })
+    }
     /// Returns the file's length in bytes.
     fn len(&self) -> BoxFuture<'static, io::Result<u64>>;
     /// Returns whether another program has deleted or replaced the file, which was at `path`.
@@ -273,6 +281,11 @@ impl File {
     /// they cannot be removed, the error contains the position at which they begin: pass that to the next append.
     pub async fn append_whole(&self, bytes: Bytes, cut_to: Option<u64>) -> Result<(), AppendError> {
         self.0.append_whole(bytes, cut_to).await
+    }
+
+    /// Like [`File::append_whole`], and then makes the file durable. The inner result is that of the sync.
+    pub async fn append_and_sync(&self, bytes: Bytes, cut_to: Option<u64>) -> Result<io::Result<()>, AppendError> {
+        self.0.append_and_sync(bytes, cut_to).await
     }
 
     /// Returns the file's length in bytes.

@@ -281,6 +281,12 @@ impl FileSource for RealFile {
         Box::pin(async move { offload.run(Pool::Audit, move || append_whole(&file, &end, &bytes, cut_to)).await })
     }
 
+    fn append_and_sync(&self, bytes: Bytes, cut_to: Option<u64>) -> BoxFuture<'_, Result<io::Result<()>, AppendError>> {
+        let (offload, file, end) = (self.offload.clone(), Arc::clone(&self.file), Arc::clone(&self.end));
+        let work = move || append_whole(&file, &end, &bytes, cut_to).map(|()| file.sync_data());
+        Box::pin(async move { offload.run(Pool::Audit, work).await })
+    }
+
     fn len(&self) -> BoxFuture<'static, io::Result<u64>> {
         self.run_on_pool(Pool::Disk, |file| Ok(file.metadata()?.len()))
     }

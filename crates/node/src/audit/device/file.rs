@@ -227,23 +227,25 @@ impl LogFile {
         };
         let len = text.len() as u64;
         self.rotate_if_due(len, now).await;
-        let appended = match self.open().await?.append_whole(text.clone(), self.cut_to).await {
+        let syncs = self.target.sync;
+        let append = async |file: File, text, cut_to| match syncs {
+            true => file.append_and_sync(text, cut_to).await,
+            false => file.append_whole(text, cut_to).await.map(Ok),
+        };
+        let appended = match append(self.open().await?, text.clone(), self.cut_to).await {
             Err(AppendError { error, .. }) if error.kind() == io::ErrorKind::NotFound => {
                 self.file = None;
                 self.cut_to = None;
-                self.open().await?.append_whole(text, None).await
+                append(self.open().await?, text, None).await
             }
             appended => appended,
         };
         self.cut_to = appended.as_ref().err().and_then(|failed| failed.cut_to);
-        appended.map_err(|failed| failed.error)?;
+        let synced = appended.map_err(|failed| failed.error)?;
         self.chain_state = chained;
         self.len += len;
         self.first_entry_time = self.first_entry_time.or(Some(now));
-        if self.target.sync {
-            ignore_missing_support(self.open().await?.sync().await)?;
-        }
-        Ok(())
+        ignore_missing_support(synced)
     }
 
     /// Rotates the log if it is too old, or too long with `more` bytes: renames `audit.log` to
