@@ -1,9 +1,11 @@
-//! Signed JWTs with all algorithms of public keys (RFC 7515; RFC 7518, section 3). ES512 is done here, because the library for
-//! JWTs lacks it.
+//! Signed JWTs with all algorithms of public keys (RFC 7515; RFC 7518, section 3). The library for JWTs checks them, except for
+//! ES512, which it lacks. It would parse a private key for each signature, so tokens are signed here.
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{
-    ECDSA_P521_SHA512_FIXED, ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, KeyPair, UnparsedPublicKey,
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED,
+    ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RSA_PKCS1_SHA256, RSA_PKCS1_SHA384,
+    RSA_PKCS1_SHA512, RsaEncoding, RsaKeyPair, UnparsedPublicKey,
 };
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -12,15 +14,13 @@ use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, decode};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256, Sha384, Sha512};
+use zeroize::Zeroizing;
 
 use crate::logical::{Error, Result};
 use holdfast_base::limits;
 use holdfast_base::text::json::parse_field;
 
 pub const ES512: &str = "ES512";
-
-/// Length of a coordinate of P-521 in bytes.
-const COORDINATE: usize = 66;
 
 /// Returns the claim that binds an ID token to an access token or a code: the left half of its hash.
 pub fn half_hash(algorithm: &str, text: &str) -> String {
@@ -114,30 +114,76 @@ fn decode_part<T: serde::de::DeserializeOwned>(part: &str) -> Option<T> {
     parse_field(URL_SAFE_NO_PAD.decode(part).ok()?).ok()
 }
 
-/// A private key for ES512.
-pub struct Es512Key(EcdsaKeyPair);
+/// A private key that signs tokens with one algorithm. It is parsed once, because that takes longer than a signature.
+pub struct JwsSigner {
+    algorithm: String,
+    pair: SignerKey,
+}
 
-impl Es512Key {
-    /// Reads a key in PKCS #8 and PEM; `None` if it is no key of the curve P-521.
-    pub fn from_pem(text: &str) -> Option<Es512Key> {
-        let der = pem::parse(text).ok()?;
-        EcdsaKeyPair::from_pkcs8(&ECDSA_P521_SHA512_FIXED_SIGNING, der.contents()).ok().map(Es512Key)
+enum SignerKey {
+    Rsa(RsaKeyPair, &'static dyn RsaEncoding),
+    /// With the name of the curve.
+    Ecdsa(EcdsaKeyPair, &'static str),
+    Ed25519(Ed25519KeyPair),
+}
+
+impl JwsSigner {
+    /// Reads a key in PEM: PKCS #8, or PKCS #1 for RSA. Returns `None` if the algorithm is unknown, or the key does not fit it.
+    pub fn from_pem(algorithm: &str, text: &str) -> Option<JwsSigner> {
+        let block = pem::parse(text).ok()?;
+        let parse_rsa = if block.tag() == "RSA PRIVATE KEY" { RsaKeyPair::from_der } else { RsaKeyPair::from_pkcs8 };
+        let der = Zeroizing::new(block.into_contents());
+        let rsa = |encoding: &'static dyn RsaEncoding| Some(SignerKey::Rsa(parse_rsa(&der).ok()?, encoding));
+        let ecdsa = |form, curve| Some(SignerKey::Ecdsa(EcdsaKeyPair::from_pkcs8(form, &der).ok()?, curve));
+        let pair = match algorithm {
+            "RS256" => rsa(&RSA_PKCS1_SHA256),
+            "RS384" => rsa(&RSA_PKCS1_SHA384),
+            "RS512" => rsa(&RSA_PKCS1_SHA512),
+            "ES256" => ecdsa(&ECDSA_P256_SHA256_FIXED_SIGNING, "P-256"),
+            "ES384" => ecdsa(&ECDSA_P384_SHA384_FIXED_SIGNING, "P-384"),
+            ES512 => ecdsa(&ECDSA_P521_SHA512_FIXED_SIGNING, "P-521"),
+            "EdDSA" => Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der).ok().map(SignerKey::Ed25519),
+            _ => None,
+        };
+        Some(JwsSigner { algorithm: algorithm.into(), pair: pair? })
     }
 
     /// Returns the public key as a JWK without an id.
-    pub fn public_jwk(&self) -> Value {
-        // Format of an uncompressed point: 4, x, y.
-        let point = &self.0.public_key().as_ref()[1..];
-        let [x, y] = [&point[..COORDINATE], &point[COORDINATE..]].map(|half| URL_SAFE_NO_PAD.encode(half));
-        json!({ "kty": "EC", "crv": "P-521", "x": x, "y": y, "alg": ES512 })
+    pub fn public_jwk(&self) -> Option<Value> {
+        let (algorithm, encode) = (&self.algorithm, |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes));
+        Some(match &self.pair {
+            SignerKey::Rsa(pair, _) => {
+                let public = pkcs1::RsaPublicKey::try_from(pair.public_key().as_ref()).ok()?;
+                let (modulus, exponent) =
+                    (encode(public.modulus.as_bytes()), encode(public.public_exponent.as_bytes()));
+                json!({ "kty": "RSA", "n": modulus, "e": exponent, "alg": algorithm })
+            }
+            SignerKey::Ecdsa(pair, curve) => {
+                // Format of an uncompressed point: 4, x, y.
+                let point = &pair.public_key().as_ref()[1..];
+                let (x, y) = point.split_at(point.len() / 2);
+                json!({ "kty": "EC", "crv": curve, "x": encode(x), "y": encode(y), "alg": algorithm })
+            }
+            SignerKey::Ed25519(pair) => {
+                json!({ "kty": "OKP", "crv": "Ed25519", "x": encode(pair.public_key().as_ref()), "alg": algorithm })
+            }
+        })
     }
 
     /// Returns a token with these claims.
     pub fn sign(&self, key_id: &str, claims: &Map<String, Value>) -> Option<String> {
-        let head = json!({ "typ": "JWT", "alg": ES512, "kid": key_id }).to_string();
+        let head = json!({ "typ": "JWT", "alg": self.algorithm, "kid": key_id }).to_string();
         let claims = serde_json::to_vec(claims).ok()?;
         let text = format!("{}.{}", URL_SAFE_NO_PAD.encode(head), URL_SAFE_NO_PAD.encode(claims));
-        let signature = self.0.sign(&SystemRandom::new(), text.as_bytes()).ok()?;
+        let signature = match &self.pair {
+            SignerKey::Rsa(pair, encoding) => {
+                let mut signature = vec![0; pair.public_modulus_len()];
+                pair.sign(*encoding, &SystemRandom::new(), text.as_bytes(), &mut signature).ok()?;
+                signature
+            }
+            SignerKey::Ecdsa(pair, _) => pair.sign(&SystemRandom::new(), text.as_bytes()).ok()?.as_ref().to_vec(),
+            SignerKey::Ed25519(pair) => pair.sign(text.as_bytes()).as_ref().to_vec(),
+        };
         Some(format!("{text}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 }
@@ -166,25 +212,33 @@ mod tests {
 
     #[test]
     fn only_the_right_key_verifies_a_token() {
-        let key = || {
-            let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).unwrap();
-            Es512Key::from_pem(&pair.serialize_pem()).unwrap()
-        };
-        let public = |key: &Es512Key| {
-            let jwk = serde_json::from_value(key.public_jwk()).unwrap();
-            DecodingKey::from_jwk(&jwk).unwrap()
-        };
-        let (own, other) = (key(), key());
-        let claims = Map::from_iter([("sub".to_string(), json!("ann"))]);
-        let token = own.sign("k1", &claims).unwrap();
-        let head = JwsHeader::from_token(&token).unwrap();
-        assert_eq!((head.algorithm.as_str(), head.key_id.as_deref()), (ES512, Some("k1")));
-        assert_eq!(verify(&token, ES512, &public(&own)), Some(claims));
-        assert_eq!(verify(&token, ES512, &public(&other)), None);
-        assert_eq!(verify(&token, "ES384", &public(&own)), None);
-        let (signed, signature) = token.rsplit_once('.').unwrap();
-        let changed = format!("{}.{signature}", signed.replace('.', ".e30"));
-        assert_eq!(verify(&changed, ES512, &public(&own)), None);
+        for (algorithm, kind) in [
+            ("RS256", &rcgen::PKCS_RSA_SHA256),
+            ("RS384", &rcgen::PKCS_RSA_SHA256),
+            ("RS512", &rcgen::PKCS_RSA_SHA256),
+            ("ES256", &rcgen::PKCS_ECDSA_P256_SHA256),
+            ("ES384", &rcgen::PKCS_ECDSA_P384_SHA384),
+            (ES512, &rcgen::PKCS_ECDSA_P521_SHA512),
+            ("EdDSA", &rcgen::PKCS_ED25519),
+        ] {
+            let key = || JwsSigner::from_pem(algorithm, &rcgen::KeyPair::generate_for(kind).unwrap().serialize_pem());
+            let public = |key: &JwsSigner| {
+                let jwk = serde_json::from_value(key.public_jwk().unwrap()).unwrap();
+                DecodingKey::from_jwk(&jwk).unwrap()
+            };
+            let (own, other) = (key().unwrap(), key().unwrap());
+            let claims = Map::from_iter([("sub".to_string(), json!("ann"))]);
+            let token = own.sign("k1", &claims).unwrap();
+            let head = JwsHeader::from_token(&token).unwrap();
+            assert_eq!((head.algorithm.as_str(), head.key_id.as_deref()), (algorithm, Some("k1")));
+            assert_eq!(verify(&token, algorithm, &public(&own)), Some(claims));
+            assert_eq!(verify(&token, algorithm, &public(&other)), None);
+            let wrong = if algorithm == "ES384" { ES512 } else { "ES384" };
+            assert_eq!(verify(&token, wrong, &public(&own)), None);
+            let (signed, signature) = token.rsplit_once('.').unwrap();
+            let changed = format!("{}.{signature}", signed.replace('.', ".e30"));
+            assert_eq!(verify(&changed, algorithm, &public(&own)), None);
+        }
     }
 
     #[test]

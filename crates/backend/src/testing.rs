@@ -46,7 +46,7 @@ pub struct TestMount<B> {
 
 /// A transaction on a map, which writes directly to the map.
 #[derive(Clone, Default)]
-struct MemTxn(BTreeMap<String, Bytes>);
+pub(crate) struct MemTxn(BTreeMap<String, Bytes>);
 
 impl<B: Backend> TestMount<B> {
     pub fn new(backend: B) -> TestMount<B> {
@@ -129,6 +129,10 @@ impl<B: Backend> TestMount<B> {
     pub async fn revoke_issued_at(&mut self, secret: &Value, issued: UnixTime, runtime: &Runtime) -> Result<()> {
         let (backend, outside) = self.external_context(runtime);
         backend.leases().revoke(crate::lease::StoredSecret { secret, name: "" }, issued, outside).await
+    }
+
+    pub fn txn(&mut self) -> &mut dyn MountTxn {
+        &mut self.data
     }
 
     fn apply(&mut self, writes: &[RecordWrite]) {

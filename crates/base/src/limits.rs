@@ -289,8 +289,8 @@ pub const TRANSIT_BATCH: usize = 100_000;
 /// Number of items in one batch for transit with an RSA key. Each of them takes some milliseconds.
 pub const TRANSIT_RSA_BATCH: usize = 1000;
 
-/// Number of decoded transit keys that are cached for each mount.
-pub const TRANSIT_KEYS_KEPT: usize = 1000;
+/// Number of decoded records, such as transit keys, that a mount keeps in memory.
+pub const DECODED_RECORDS_KEPT: usize = 1000;
 
 /// Number of issuers, and of keys, in one PKI mount: they are stored in one record.
 pub const PKI_ISSUERS: usize = 100;

@@ -1,6 +1,7 @@
 //! The main record of a PKI mount: its issuers, their keys, and the settings for all of them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -18,7 +19,7 @@ use crate::reference::find_by_reference;
 use crate::transit::encode_pem;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::template::TemplateBudget;
-use holdfast_backend::{MountTxn, json};
+use holdfast_backend::{Call, MountTxn, json, record_cache};
 use holdfast_base::limits;
 
 /// Issuers, keys and settings of a mount.
@@ -154,6 +155,11 @@ impl Issuer {
 impl Authority {
     pub async fn load(txn: &mut dyn MountTxn) -> Result<Authority> {
         Ok(json::get(txn, AUTHORITY).await?.unwrap_or_default())
+    }
+
+    /// Like [`Authority::load`], for a request that changes no issuer. Its keys are parsed only once.
+    pub async fn cached(call: &mut Call<'_>) -> Result<Arc<Authority>> {
+        Ok(record_cache::get(call.txn, call.kept, AUTHORITY, json::decode).await?.unwrap_or_default())
     }
 
     pub fn store(&self, txn: &mut dyn MountTxn) {

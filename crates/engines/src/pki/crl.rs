@@ -212,7 +212,7 @@ pub(super) async fn load_or_rebuild(
     which: CrlKind,
     is_forced: bool,
 ) -> Result<Vec<u8>> {
-    let authority = Authority::load(call.txn).await?;
+    let authority = Authority::cached(call).await?;
     let (id, issuer) = authority.issuer(reference)?;
     let own = authority.crl_id(id)?;
     let path = format!("{LISTS}{own}");

@@ -26,8 +26,8 @@ fn issuer_file_response(issuer: &Issuer, in_pem: bool) -> Response {
 }
 
 /// Returns the default issuer's certificate as a file; empty if there is none.
-pub(super) async fn read_default_issuer_file(call: Call<'_>, in_pem: bool) -> Result<Response> {
-    let authority = Authority::load(call.txn).await?;
+pub(super) async fn read_default_issuer_file(mut call: Call<'_>, in_pem: bool) -> Result<Response> {
+    let authority = Authority::cached(&mut call).await?;
     match authority.default_issuer.is_empty() {
         true => Ok(file_response(if in_pem { PEM } else { DER }, Vec::new(), 204)),
         false => Ok(issuer_file_response(authority.issuer("default")?.1, in_pem)),
@@ -35,8 +35,8 @@ pub(super) async fn read_default_issuer_file(call: Call<'_>, in_pem: bool) -> Re
 }
 
 /// Returns the default issuer's certificate and its chain; empty if there is none.
-pub(super) async fn read_chain_file(call: Call<'_>) -> Result<Response> {
-    let authority = Authority::load(call.txn).await?;
+pub(super) async fn read_chain_file(mut call: Call<'_>) -> Result<Response> {
+    let authority = Authority::cached(&mut call).await?;
     match authority.default_issuer.is_empty() {
         true => Ok(file_response(PEM, Vec::new(), 204)),
         false => Ok(file_response(PEM, default_chain_pem(&authority)?.into_bytes(), 200)),
@@ -49,8 +49,8 @@ fn default_chain_pem(authority: &Authority) -> Result<String> {
     Ok(chain.iter().map(|issuer| issuer.pem()).collect::<Vec<_>>().join("\n"))
 }
 
-pub(super) async fn read_issuer_file(call: Call<'_>, reference: &str, in_pem: bool) -> Result<Response> {
-    let authority = Authority::load(call.txn).await?;
+pub(super) async fn read_issuer_file(mut call: Call<'_>, reference: &str, in_pem: bool) -> Result<Response> {
+    let authority = Authority::cached(&mut call).await?;
     let issuer = authority.issuer(reference)?.1;
     // Below `issuer/`, Vault ends a PEM file with a line break, so scripts join such files.
     Ok(match in_pem {
@@ -59,8 +59,8 @@ pub(super) async fn read_issuer_file(call: Call<'_>, reference: &str, in_pem: bo
     })
 }
 
-pub(super) async fn read_issuer(call: Call<'_>, reference: &str) -> Result<Response> {
-    let authority = Authority::load(call.txn).await?;
+pub(super) async fn read_issuer(mut call: Call<'_>, reference: &str) -> Result<Response> {
+    let authority = Authority::cached(&mut call).await?;
     let (id, issuer) = authority.issuer(reference)?;
     let chain: Vec<String> = authority.chain(id)?.iter().map(|issuer| format!("{}\n", issuer.pem())).collect();
     let certificate = format!("{}\n", issuer.pem());
@@ -70,7 +70,7 @@ pub(super) async fn read_issuer(call: Call<'_>, reference: &str) -> Result<Respo
 
 /// Rebuilds the CRLs of all issuers that may sign CRLs.
 pub(super) async fn rotate_crls(mut call: Call<'_>, which: CrlKind) -> Result<Response> {
-    let authority = Authority::load(call.txn).await?;
+    let authority = Authority::cached(&mut call).await?;
     let signs = |issuer: &&Issuer| issuer.allows_usage("crl-signing") && authority.keys.contains_key(&issuer.key);
     for (id, _) in authority.issuers.iter().filter(|(_, issuer)| signs(issuer)) {
         crl::load_or_rebuild(&mut call, id, which, true).await?;
@@ -102,9 +102,9 @@ pub(super) async fn read_crl_file(mut call: Call<'_>, issuer: &str, which: CrlKi
 }
 
 /// Returns a certificate by its serial number, or the default issuer's, as a file.
-pub(super) async fn read_certificate_file(call: Call<'_>, serial: &str, in_pem: bool) -> Result<Response> {
+pub(super) async fn read_certificate_file(mut call: Call<'_>, serial: &str, in_pem: bool) -> Result<Response> {
     let der = match serial {
-        "ca" => Authority::load(call.txn).await?.issuer("default")?.1.der(),
+        "ca" => Authority::cached(&mut call).await?.issuer("default")?.1.der(),
         serial => store::get(call.txn, &store::normalize_serial(serial)).await?.ok_or(Error::Absent)?.der(),
     };
     Ok(match in_pem {
@@ -118,7 +118,7 @@ pub(super) async fn read_certificate(mut call: Call<'_>, serial: &str) -> Result
     let mut key_id = String::new();
     let text = match serial {
         "ca" | "ca_chain" => {
-            let authority = Authority::load(call.txn).await?;
+            let authority = Authority::cached(&mut call).await?;
             let issuer = authority.issuer("default")?.1;
             key_id = authority_key_id(&issuer.der());
             if serial == "ca" { issuer.pem() } else { default_chain_pem(&authority)? }

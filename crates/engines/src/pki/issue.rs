@@ -184,7 +184,7 @@ struct IssueParams<'a> {
 async fn build_certificate(mut call: Call<'_>, wanted: IssueParams<'_>) -> Result<Response> {
     let IssueParams { role, issuer, public, verbatim, truncates: cuts } = wanted;
     let request = call.request;
-    let authority = Authority::load(call.txn).await?;
+    let authority = Authority::cached(&mut call).await?;
     let (id, issuer, key) = find_signing_issuer(&authority, issuer.unwrap_or(&role.issuer_ref))?;
     let bounds = ValidityBounds {
         default: if role.ttl > 0 { Duration::from_secs(role.ttl) } else { call.default_lease },

@@ -65,8 +65,8 @@ pub(super) async fn import(call: Call<'_>, text: &str, with_keys: bool) -> Resul
     })))
 }
 
-pub(super) async fn list(call: Call<'_>) -> Result<Response> {
-    let authority = Authority::load(call.txn).await?;
+pub(super) async fn list(mut call: Call<'_>) -> Result<Response> {
+    let authority = Authority::cached(&mut call).await?;
     let mut info = Map::new();
     for (id, issuer) in &authority.issuers {
         let shown = json!({
@@ -83,8 +83,8 @@ pub(super) async fn list(call: Call<'_>) -> Result<Response> {
     Ok(Response::data(json!({ "keys": info.keys().collect::<Vec<_>>(), "key_info": info })))
 }
 
-pub(super) async fn read(call: Call<'_>, reference: &str) -> Result<Response> {
-    let authority = Authority::load(call.txn).await?;
+pub(super) async fn read(mut call: Call<'_>, reference: &str) -> Result<Response> {
+    let authority = Authority::cached(&mut call).await?;
     issuer_response(&authority, reference)
 }
 

@@ -1,8 +1,6 @@
 //! Key pairs of issuers and certificates, and their signatures.
 
 use pkcs1::{RsaPssParams, TrailerField};
-use rcgen::{KeyPair, SigningKey};
-use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde::{Deserialize, Serialize};
 use x509_cert::der::asn1::{Any, AnyRef, BitString, Null, ObjectIdentifier};
 use x509_cert::der::{Decode, Encode};
@@ -10,7 +8,7 @@ use x509_cert::spki::{
     AlgorithmIdentifier, AlgorithmIdentifierOwned, AlgorithmIdentifierRef, SubjectPublicKeyInfoOwned,
 };
 
-use crate::transit::{KeyKind, KeyVersion, encode_pem, read_pem};
+use crate::transit::{KeyKind, KeyVersion, encode_pem, read_pem, sign_message};
 use holdfast_backend::logical::{Error, Result};
 pub(super) use holdfast_backend::signature::is_signed;
 use holdfast_backend::signature::{
@@ -129,44 +127,8 @@ impl PkiKeyPair {
 
     /// Signs with the algorithm from [`PkiKeyPair::algorithm`].
     pub fn sign(&self, text: &[u8], form: RsaSignatureForm) -> Result<BitString> {
-        if form.pss && self.kind.is_rsa() {
-            return self.sign_by_pss(text, form.bits);
-        }
-        let algorithm = match (self.kind, form.bits) {
-            (KeyKind::Ed25519, _) => &rcgen::PKCS_ED25519,
-            (KeyKind::P256, _) => &rcgen::PKCS_ECDSA_P256_SHA256,
-            (KeyKind::P384, _) => &rcgen::PKCS_ECDSA_P384_SHA384,
-            (KeyKind::P521, _) => &rcgen::PKCS_ECDSA_P521_SHA512,
-            (_, 384) => &rcgen::PKCS_RSA_SHA384,
-            (_, 512) => &rcgen::PKCS_RSA_SHA512,
-            _ => &rcgen::PKCS_RSA_SHA256,
-        };
-        let failed = || Error::Internal("could not create the signature".into());
-        let private = self.version.to_import_format(self.kind);
-        let private = PrivatePkcs8KeyDer::from(private.danger_expose());
-        let pair = KeyPair::from_pkcs8_der_and_sign_algo(&private, algorithm).map_err(|_| failed())?;
-        BitString::from_bytes(&pair.sign(text).map_err(|_| failed())?).map_err(|_| failed())
-    }
-
-    fn sign_by_pss(&self, text: &[u8], bits: u32) -> Result<BitString> {
-        use aws_lc_rs::digest;
-        use aws_lc_rs::signature::{RSA_PSS_SHA256, RSA_PSS_SHA384, RSA_PSS_SHA512, RsaEncoding, RsaKeyPair};
-        let encoding: &'static dyn RsaEncoding = match bits {
-            384 => &RSA_PSS_SHA384,
-            512 => &RSA_PSS_SHA512,
-            _ => &RSA_PSS_SHA256,
-        };
-        let hash = match bits {
-            384 => &digest::SHA384,
-            512 => &digest::SHA512,
-            _ => &digest::SHA256,
-        };
-        let failed = || Error::Internal("could not create the signature".into());
-        let private = self.version.to_import_format(self.kind);
-        let pair = RsaKeyPair::from_pkcs8(private.danger_expose()).map_err(|_| failed())?;
-        let mut signature = vec![0; pair.public_modulus_len()];
-        pair.sign_digest(encoding, &digest::digest(hash, text), &mut signature).map_err(|_| failed())?;
-        BitString::from_bytes(&signature).map_err(|_| failed())
+        let signature = sign_message(self.kind, &self.version, form.bits, form.pss, text)?;
+        BitString::from_bytes(&signature).map_err(|_| Error::Internal("could not encode the signature".into()))
     }
 }
 

@@ -10,8 +10,8 @@ use holdfast_backend::Call;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::runtime::Pool;
 
-pub(super) async fn list_keys(call: Call<'_>) -> Result<Response> {
-    let authority = Authority::load(call.txn).await?;
+pub(super) async fn list_keys(mut call: Call<'_>) -> Result<Response> {
+    let authority = Authority::cached(&mut call).await?;
     if authority.keys.is_empty() {
         return Err(Error::Absent);
     }
@@ -48,8 +48,8 @@ pub(super) async fn import_key(call: Call<'_>) -> Result<Response> {
 }
 
 /// Returns the name and type of a key.
-pub(super) async fn read_key(call: Call<'_>, reference: &str) -> Result<Response> {
-    let authority = Authority::load(call.txn).await?;
+pub(super) async fn read_key(mut call: Call<'_>, reference: &str) -> Result<Response> {
+    let authority = Authority::cached(&mut call).await?;
     let (id, key) = authority.key(reference)?;
     Ok(Response::data(json!({
         "key_id": id,

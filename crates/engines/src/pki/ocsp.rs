@@ -39,7 +39,7 @@ pub(super) async fn serve_request(mut call: Call<'_>, request: Vec<u8>) -> Resul
 }
 
 async fn build_response(call: &mut Call<'_>, request: OcspRequest) -> Result<OcspResponse> {
-    let authority = Authority::load(call.txn).await?;
+    let authority = Authority::cached(call).await?;
     if authority.crl.ocsp_disable {
         return Ok(OcspResponse::unauthorized());
     }

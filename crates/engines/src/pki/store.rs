@@ -174,7 +174,7 @@ impl StoredCertificate {
 
 /// Revokes a certificate, which the request names by serial number or contains. With `with_key`, the client must send
 /// the private key too.
-pub(super) async fn revoke(call: Call<'_>, with_key: bool) -> Result<Response> {
+pub(super) async fn revoke(mut call: Call<'_>, with_key: bool) -> Result<Response> {
     let request = call.request;
     let text = |field: &str| Ok::<_, Error>(request.text(field)?.filter(|text| !text.is_empty()));
     let (number, certificate) = match (text("serial_number")?, text("certificate")?) {
@@ -190,7 +190,7 @@ pub(super) async fn revoke(call: Call<'_>, with_key: bool) -> Result<Response> {
             (format_serial(&read), Some(read))
         }
     };
-    let authority = Authority::load(call.txn).await?;
+    let authority = Authority::cached(&mut call).await?;
     if authority.issuers.values().any(|issuer| issuer.certificate().is_ok_and(|own| format_serial(&own) == number)) {
         return Err(Error::invalid("adding issuer to its own CRL is not allowed: revoke it at the CA that issued it"));
     }
@@ -238,10 +238,10 @@ pub(super) struct LeasedCertificate {
 }
 
 /// Revokes the certificate of a lease that ended. Does nothing if the certificate is no longer stored.
-pub(super) async fn revoke_leased_certificate(secret: LeasedCertificate, call: Call<'_>) -> Result<()> {
+pub(super) async fn revoke_leased_certificate(secret: LeasedCertificate, mut call: Call<'_>) -> Result<()> {
     let number = secret.serial_number.as_str();
     let Some(stored) = get(call.txn, number).await? else { return Ok(()) };
-    let authority = Authority::load(call.txn).await?;
+    let authority = Authority::cached(&mut call).await?;
     revoke_stored_certificate(call.txn, &authority, number, stored, call.now).await.map(drop)
 }
 

@@ -1,8 +1,8 @@
 //! Issuers: the keys that sign SSH certificates.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use rcgen::SigningKey as _;
 use serde::{Deserialize, Serialize};
 use ssh_key::public::{EcdsaPublicKey, Ed25519PublicKey, KeyData, RsaPublicKey};
 use ssh_key::{Algorithm, EcdsaCurve, HashAlg, Mpint, PublicKey, Signature};
@@ -11,9 +11,9 @@ use x509_parser::public_key::PublicKey as Parsed;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
 use crate::reference::find_by_reference;
-use crate::transit::{KeyKind, KeyVersion, signing_key_pair};
+use crate::transit::{KeyKind, KeyVersion, sign_message};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::{MountTxn, json};
+use holdfast_backend::{Call, MountTxn, json, record_cache};
 
 /// Issuers of the mount, and the id of the default one.
 #[derive(Default, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ pub(super) struct Issuer {
 pub(super) struct Signer {
     kind: KeyKind,
     public: KeyData,
-    pair: rcgen::KeyPair,
+    version: KeyVersion,
     /// Hash of RSA signatures.
     hash: HashAlg,
 }
@@ -45,6 +45,11 @@ pub(super) struct Signer {
 impl Authority {
     pub async fn load(txn: &mut dyn MountTxn) -> Result<Authority> {
         Ok(json::get(txn, AUTHORITY).await?.unwrap_or_default())
+    }
+
+    /// Like [`Authority::load`], for a request that changes no issuer. Its keys are parsed only once.
+    pub async fn cached(call: &mut Call<'_>) -> Result<Arc<Authority>> {
+        Ok(record_cache::get(call.txn, call.kept, AUTHORITY, json::decode).await?.unwrap_or_default())
     }
 
     pub fn store(&self, txn: &mut dyn MountTxn) {
@@ -83,8 +88,8 @@ impl Issuer {
 
     /// Returns the key for signing. Only RSA keys have a choice of the hash.
     pub fn signer(&self, hash: HashAlg) -> Result<Signer> {
-        let pair = signing_key_pair(self.kind, &self.version, hash == HashAlg::Sha512)?;
-        Ok(Signer { kind: self.kind, public: public_key_data(self.kind, &self.version)?, pair, hash })
+        let public = public_key_data(self.kind, &self.version)?;
+        Ok(Signer { kind: self.kind, public, version: self.version.clone(), hash })
     }
 }
 
@@ -123,7 +128,8 @@ pub(super) fn public_key_data(kind: KeyKind, version: &KeyVersion) -> Result<Key
 
 impl signature::Signer<Signature> for Signer {
     fn try_sign(&self, text: &[u8]) -> Result<Signature, signature::Error> {
-        let signed = self.pair.sign(text).map_err(|_| signature::Error::new())?;
+        let bits = if self.hash == HashAlg::Sha512 { 512 } else { 256 };
+        let signed = sign_message(self.kind, &self.version, bits, false, text).map_err(|_| signature::Error::new())?;
         let (algorithm, bytes) = match self.kind {
             KeyKind::Ed25519 => (Algorithm::Ed25519, signed),
             KeyKind::P256 => (

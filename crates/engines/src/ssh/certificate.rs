@@ -33,10 +33,11 @@ pub(super) async fn sign(mut call: Call<'_>, role: &str) -> Result<Response> {
         Ok(bytes) => PublicKey::from_bytes(&bytes),
         Err(_) => PublicKey::from_openssh(text.trim()),
     };
-    let key = key.map_err(|error| Error::invalid(format!("failed to parse public_key as SSH key: {error}")))?;
-    if key.key_data().is_certificate() {
+    let names_certificate = text.split_whitespace().next().is_some_and(|kind| kind.ends_with("-cert-v01@openssh.com"));
+    if names_certificate || key.as_ref().is_ok_and(|key| key.key_data().is_certificate()) {
         return Err(Error::invalid("failed to parse public_key as SSH key: it is a certificate"));
     }
+    let key = key.map_err(|error| Error::invalid(format!("failed to parse public_key as SSH key: {error}")))?;
     check_key(&role, key.key_data())?;
     build_certificate(&mut call, &role, key.key_data().clone()).await
 }
@@ -171,7 +172,7 @@ async fn build_certificate(call: &mut Call<'_>, role: &Role, key: KeyData) -> Re
         return Err(Error::invalid(format!("ttl is larger than maximum allowed {}", longest.as_secs())));
     }
     let life = limit_lifetime(&*call.txn, life);
-    let authority = Authority::load(call.txn).await?;
+    let authority = Authority::cached(call).await?;
     let (id, issuer) = authority.issuer(&role.issuer_ref)?;
     let now = u64::try_from(call.now.seconds()).unwrap_or(0);
     let wrong = |error: ssh_key::Error| Error::invalid(format!("could not create the certificate: {error}"));

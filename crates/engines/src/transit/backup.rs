@@ -12,7 +12,6 @@ use pkcs8::der::{Decode, Encode};
 use serde_json::{Value, json};
 
 use super::key::{BackupInfo, Key, is_valid_name, storage_key};
-use super::key_cache;
 use super::kind::KeyKind;
 use super::version::{KeyVersion, encode_ecdsa_private, encode_pem, signing_curve};
 use holdfast_backend::logical::{Error, Request, Response, Result};
@@ -24,7 +23,7 @@ use holdfast_base::secret::Secret;
 /// Returns a key as a backup text.
 pub(super) async fn backup(mut call: Call<'_>, name: &str) -> Result<Response> {
     let for_openbao = call.request.text("target")?.as_deref() == Some("openbao");
-    let found = key_cache::load(&mut call, name).await?;
+    let found = Key::load(&mut call, name).await?;
     let mut key = Key::clone(&*found.ok_or_else(|| Error::invalid(format!("key {name:?} not found")))?);
     key.check_usable()?;
     if !key.exportable {

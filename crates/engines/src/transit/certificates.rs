@@ -6,7 +6,6 @@ use serde_json::json;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::key::Key;
-use super::key_cache;
 use super::kind::KeyKind;
 use super::version::{KeyVersion, encode_pem};
 use holdfast_backend::Call;
@@ -35,7 +34,7 @@ pub(super) async fn create_csr(mut call: Call<'_>, name: &str) -> Result<Respons
     let version = key.versions.get(&number).ok_or_else(|| failed("no such key version".into()))?.clone();
     let kind = key.kind;
     let make = move || {
-        let pair = signing_key_pair(kind, &version, false)?;
+        let pair = signing_key_pair(kind, &version)?;
         let made = params.serialize_request(&pair).map_err(|error| failed(error.to_string()))?;
         Ok::<_, Error>(encode_pem("CERTIFICATE REQUEST", made.der()))
     };
@@ -85,15 +84,13 @@ pub(super) async fn set_certificate(mut call: Call<'_>, name: &str) -> Result<Re
     ))
 }
 
-/// Returns a version of the key in the form that signs certificates and CSRs. `is_long` makes an RSA key sign with SHA-512
-/// instead of SHA-256.
-pub(crate) fn signing_key_pair(kind: KeyKind, version: &KeyVersion, is_long: bool) -> Result<KeyPair> {
+/// Returns a version of the key in the form that signs CSRs.
+fn signing_key_pair(kind: KeyKind, version: &KeyVersion) -> Result<KeyPair> {
     let algorithm: &'static SignatureAlgorithm = match kind {
         KeyKind::Ed25519 => &rcgen::PKCS_ED25519,
         KeyKind::P256 => &rcgen::PKCS_ECDSA_P256_SHA256,
         KeyKind::P384 => &rcgen::PKCS_ECDSA_P384_SHA384,
         KeyKind::P521 => &rcgen::PKCS_ECDSA_P521_SHA512,
-        _ if is_long => &rcgen::PKCS_RSA_SHA512,
         _ => &rcgen::PKCS_RSA_SHA256,
     };
     if version.private.is_empty() {
@@ -106,7 +103,7 @@ pub(crate) fn signing_key_pair(kind: KeyKind, version: &KeyVersion, is_long: boo
 
 async fn load_signing_key(call: &mut Call<'_>, name: &str) -> Result<std::sync::Arc<Key>> {
     let missing = || Error::invalid(format!("key with provided name '{name}' not found"));
-    let key = key_cache::load(call, name).await?.ok_or_else(missing)?;
+    let key = Key::load(call, name).await?.ok_or_else(missing)?;
     key.check_usable()?;
     if !key.kind.can_sign() {
         return Err(Error::invalid(format!("key type '{}' does not support signing", key.kind.name())));

@@ -10,7 +10,6 @@ use super::cipher::{self, CipherParams};
 use super::config::Config;
 use super::items::{Item, ItemResult, Items};
 use super::key::{Key, Purpose};
-use super::key_cache;
 use super::kind::KeyKind;
 use super::routes::NONCE;
 use super::version::KeyVersion;
@@ -22,7 +21,7 @@ use holdfast_base::secret::Secret;
 
 /// Encrypts texts. Creates a missing key, if the settings allow it.
 pub(super) async fn encrypt(mut call: Call<'_>, name: &str) -> Result<Response> {
-    let found = key_cache::load(&mut call, name).await?;
+    let found = Key::load(&mut call, name).await?;
     let kind = found.as_ref().map_or(KeyKind::Aes256, |key| key.kind);
     let items = Items::from_request(call.request, kind)?;
     if !items.is_batch() && is_field_missing(&call, "plaintext") {
@@ -70,7 +69,7 @@ pub(super) async fn generate_data_key(mut call: Call<'_>, form: &str, name: &str
     if !["plaintext", "wrapped"].contains(&form) {
         return Err(Error::invalid("Invalid path, must be 'plaintext' or 'wrapped'"));
     }
-    let key = key_cache::load(&mut call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
+    let key = Key::load(&mut call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
     check_can_encrypt(&key, "encryption")?;
     let length = match call.request.integer("bits")?.unwrap_or_default() {
         128 => 16,
@@ -96,7 +95,7 @@ async fn load_ciphertext_items(call: &mut Call<'_>, name: &str) -> Result<(Arc<K
     if !is_batch && is_field_missing(call, "ciphertext") {
         return Err(missing_ciphertext_error());
     }
-    let key = key_cache::load(call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
+    let key = Key::load(call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
     check_can_encrypt(&key, "decryption")?;
     let kind = key.kind;
     Ok((key, (Items::from_request(call.request, kind)?, kind)))

@@ -9,7 +9,6 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
 use super::key::Key;
-use super::key_cache;
 use super::kind::KeyKind;
 use super::version::KeyVersion;
 use holdfast_backend::Call;
@@ -22,7 +21,7 @@ pub(super) async fn export(mut call: Call<'_>, what: &str, name: &str, asked: Op
     if !TYPES.contains(&what) {
         return Err(Error::invalid(format!("invalid export type: {what}")));
     }
-    let key = key_cache::load(&mut call, name).await?.ok_or(Error::Absent)?;
+    let key = Key::load(&mut call, name).await?.ok_or(Error::Absent)?;
     key.check_usable()?;
     let kind = key.kind;
     if !key.exportable && !["public-key", "certificate-chain"].contains(&what) {
@@ -59,8 +58,8 @@ pub(super) async fn export(mut call: Call<'_>, what: &str, name: &str, asked: Op
 /// Returns keys encrypted for the public key of another key.
 pub(super) async fn export_wrapped(mut call: Call<'_>, to: &str, name: &str, asked: Option<&str>) -> Result<Response> {
     let missing = |what: &str| Error::invalid(format!("no such {what}"));
-    let target = key_cache::load(&mut call, to).await?.ok_or_else(|| missing("destination key to export to"))?;
-    let key = key_cache::load(&mut call, name).await?.ok_or_else(|| missing("source key for export"))?;
+    let target = Key::load(&mut call, to).await?.ok_or_else(|| missing("destination key to export to"))?;
+    let key = Key::load(&mut call, name).await?.ok_or_else(|| missing("source key for export"))?;
     key.check_usable()?;
     if !target.kind.is_rsa() {
         return Err(Error::invalid("the destination key must be an RSA key"));

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::key::{Key, Purpose};
 use super::kind::KeyKind;
 use super::version::KeyVersion;
-use super::{cipher, key_cache, keys};
+use super::{cipher, keys};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::tools::decode_base64;
 use holdfast_backend::{Call, json};
@@ -28,7 +28,7 @@ pub(super) async fn read_wrapping_key(mut call: Call<'_>) -> Result<Response> {
 pub(super) async fn import(mut call: Call<'_>, name: &str) -> Result<Response> {
     let request = call.request;
     let kind = keys::parse_key_kind(request, "type")?;
-    if key_cache::load(&mut call, name).await?.is_some() {
+    if Key::load(&mut call, name).await?.is_some() {
         let text = "the import path cannot be used with an existing key; use import-version to rotate an existing \
                     imported key";
         return Err(Error::invalid(text));
@@ -55,7 +55,7 @@ pub(super) async fn import(mut call: Call<'_>, name: &str) -> Result<Response> {
 /// Imports a new version, or the private key of a version that has only a public key.
 pub(super) async fn import_version(mut call: Call<'_>, name: &str) -> Result<Response> {
     parse_oaep_hash(call.request)?;
-    let found = key_cache::load(&mut call, name).await?;
+    let found = Key::load(&mut call, name).await?;
     let missing =
         || Error::invalid(format!("no key found with name {name}; to import a new key, use the import/ endpoint"));
     let mut key = Key::clone(&*found.ok_or_else(missing)?);
@@ -87,7 +87,7 @@ pub(super) async fn derive_key(mut call: Call<'_>, name: &str) -> Result<Respons
     let request = call.request;
     let kind = keys::parse_key_kind(request, "derived_key_type")?;
     let peer = request.required_text("peer_public_key")?;
-    let base = key_cache::load(&mut call, &request.text("base_key_name")?.unwrap_or_default()).await?;
+    let base = Key::load(&mut call, &request.text("base_key_name")?.unwrap_or_default()).await?;
     let base = base.ok_or_else(|| Error::invalid("specified base key not found"))?;
     base.check_usable()?;
     let curve = match base.kind {
@@ -96,7 +96,7 @@ pub(super) async fn derive_key(mut call: Call<'_>, name: &str) -> Result<Respons
         KeyKind::P521 => &ECDH_P521,
         other => return Err(Error::invalid(format!("base key type {} does not support key agreement", other.name()))),
     };
-    if key_cache::load(&mut call, name).await?.is_some() {
+    if Key::load(&mut call, name).await?.is_some() {
         return Err(Error::invalid(format!("key {name:?} already exists")));
     }
     let (_, version) = base.select_version(request.integer("base_key_version")?.unwrap_or(0), Purpose::Encryption)?;

@@ -1,6 +1,7 @@
 //! Named keys: their versions, their settings, and the allowed uses of each version.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use super::signature;
 use super::version::KeyVersion;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::rotation::timing::unless_future;
-use holdfast_backend::{MountTxn, json};
+use holdfast_backend::{Call, MountTxn, json, record_cache};
 use holdfast_base::runtime::UnixTime;
 
 /// A key with all its versions. Stored as JSON, so that a later release can add settings.
@@ -76,6 +77,14 @@ pub(super) enum Purpose {
 }
 
 impl Key {
+    /// Loads a key by its name.
+    ///
+    /// # Errors
+    /// If the store fails or the record is invalid.
+    pub async fn load(call: &mut Call<'_>, name: &str) -> Result<Option<Arc<Key>>> {
+        record_cache::get(call.txn, call.kept, &storage_key(name), Key::decode).await
+    }
+
     /// Creates a key with its first version and default settings.
     ///
     /// # Errors

@@ -1,7 +1,6 @@
 //! `keys/`: creates, returns, configures, rotates, trims and deletes keys.
 
 use super::key::{self, Key};
-use super::key_cache;
 use super::kind::KeyKind;
 use super::version::KeyVersion;
 use futures_util::future::BoxFuture;
@@ -22,7 +21,7 @@ pub(super) fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
 
 /// Creates a key. An existing key is returned unchanged.
 pub(super) async fn create(mut call: Call<'_>, name: &str) -> Result<Response> {
-    if let Some(key) = key_cache::load(&mut call, name).await? {
+    if let Some(key) = Key::load(&mut call, name).await? {
         return Ok(Response::data(key.to_json(name, None)?));
     }
     let request = call.request;
@@ -60,7 +59,7 @@ pub(super) async fn create(mut call: Call<'_>, name: &str) -> Result<Response> {
 }
 
 pub(super) async fn read(mut call: Call<'_>, name: &str) -> Result<Response> {
-    let key = key_cache::load(&mut call, name).await?.ok_or(Error::Absent)?;
+    let key = Key::load(&mut call, name).await?.ok_or(Error::Absent)?;
     let context = call.request.text("context")?.filter(|context| !context.is_empty());
     let context = context.map(|context| decode_base64(&context)).transpose();
     let context = context.map_err(|_| Error::invalid("failed to base64-decode context"))?;
@@ -74,7 +73,7 @@ pub(super) async fn list(call: Call<'_>) -> Result<Response> {
 /// Deletes a key with all its versions, if its settings allow it.
 pub(super) async fn delete(mut call: Call<'_>, name: &str) -> Result<Response> {
     let refuse = |why: &str| Err(Error::invalid(format!("error deleting policy {name}: {why}")));
-    match key_cache::load(&mut call, name).await? {
+    match Key::load(&mut call, name).await? {
         None => return refuse("could not delete key; not found"),
         Some(key) if !key.deletable => return refuse("deletion is not allowed for this key"),
         Some(_) => Key::delete(call.txn, name),
@@ -84,7 +83,7 @@ pub(super) async fn delete(mut call: Call<'_>, name: &str) -> Result<Response> {
 
 /// Soft-deletes a key, or restores it.
 pub(super) async fn mark_deleted(mut call: Call<'_>, name: &str, deleted: bool) -> Result<Response> {
-    let Some(found) = key_cache::load(&mut call, name).await? else { return Ok(Response::empty()) };
+    let Some(found) = Key::load(&mut call, name).await? else { return Ok(Response::empty()) };
     let key = Key { soft_deleted: deleted, ..Key::clone(&found) };
     if found.soft_deleted != deleted {
         key.store(call.txn, name);
@@ -187,7 +186,7 @@ pub(super) async fn rotate_if_due(mut call: Call<'_>) -> Result<bool> {
     };
     // A key with many versions may fill a log entry.
     let Some(name) = timetable::find_due(&mut call, [key::KEYS], 1, due_time).await?.pop() else { return Ok(false) };
-    let found = key_cache::load(&mut call, &name).await?;
+    let found = Key::load(&mut call, &name).await?;
     if let Some(found) = found.filter(|key| key.rotation_time(now).is_some_and(|time| time <= now)) {
         let mut key = Key::clone(&found);
         key.add_version(generate_version(&mut call, key.kind, key.size).await?);
@@ -205,7 +204,7 @@ pub(super) async fn is_idle(mut call: Call<'_>) -> Result<bool> {
         return Ok(false);
     }
     for name in &names {
-        if key_cache::load(&mut call, name).await?.is_some_and(|key| key.rotates_after > 0) {
+        if Key::load(&mut call, name).await?.is_some_and(|key| key.rotates_after > 0) {
             return Ok(false);
         }
     }
@@ -236,5 +235,5 @@ pub(super) fn parse_rotation_period(request: &Request) -> Result<Option<u64>> {
 
 /// Returns a copy of a key to change.
 async fn load_for_update(call: &mut Call<'_>, name: &str, missing: impl FnOnce() -> Error) -> Result<Key> {
-    Ok(Key::clone(&*key_cache::load(call, name).await?.ok_or_else(missing)?))
+    Ok(Key::clone(&*Key::load(call, name).await?.ok_or_else(missing)?))
 }

@@ -10,7 +10,6 @@ mod hash;
 mod import;
 mod items;
 mod key;
-mod key_cache;
 mod keys;
 mod kind;
 mod routes;
@@ -27,9 +26,9 @@ use holdfast_backend::policy::aliases::ObjectNames;
 use holdfast_backend::{Backend, BoxResult, Call, MountTxn};
 use holdfast_backend::{Description, MountRecovery, Periodic, tools};
 
-pub(crate) use certificates::signing_key_pair;
 pub use export::wrap_key;
 pub(crate) use kind::KeyKind;
+pub(crate) use signature::sign_message;
 pub(crate) use version::{KeyVersion, encode_ecdsa_private, encode_pem, read_pem};
 
 pub struct Transit;

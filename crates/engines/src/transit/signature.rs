@@ -128,6 +128,26 @@ pub(super) fn sign(
     Ok(signature)
 }
 
+/// Signs as certificates do: an ECDSA key with the hash of its curve, an RSA key with SHA-2 of `rsa_bits` bits, or else
+/// SHA-256. The salt of PSS is as long as the hash.
+pub(crate) fn sign_message(
+    kind: KeyKind,
+    version: &KeyVersion,
+    rsa_bits: u32,
+    pss: bool,
+    text: &[u8],
+) -> Result<Vec<u8>> {
+    let hash = match (kind, rsa_bits) {
+        (KeyKind::P256, _) => Hash::Sha256,
+        (KeyKind::P384, _) => Hash::Sha384,
+        (KeyKind::P521, _) | (_, 512) => Hash::Sha512,
+        (_, 384) => Hash::Sha384,
+        _ => Hash::Sha256,
+    };
+    let padding = if pss { Padding::Pss(SaltLength::Hash) } else { Padding::Pkcs1 };
+    sign(kind, version, None, SignatureForm { hash, prehashed: false, padding, marshaling: Marshaling::Asn1 }, text)
+}
+
 /// Returns whether `signature` is valid for `input`.
 ///
 /// # Errors

@@ -9,7 +9,6 @@ use serde_json::{Map, Value, json};
 use super::hash::Hash;
 use super::items::{Item, Items};
 use super::key::{Key, Purpose};
-use super::key_cache;
 use super::kind::KeyKind;
 use super::signature::{self, Marshaling, Padding, SaltLength, SignatureForm};
 use super::versioned_text::{self, TextKind};
@@ -19,7 +18,7 @@ use holdfast_backend::tools::decode_base64;
 
 pub(super) async fn sign(mut call: Call<'_>, name: &str, algorithm: Option<&str>) -> Result<Response> {
     let asked = call.request.integer("key_version")?.unwrap_or(0);
-    let key = key_cache::load(&mut call, name).await?.ok_or_else(|| Error::invalid("signing key not found"))?;
+    let key = Key::load(&mut call, name).await?.ok_or_else(|| Error::invalid("signing key not found"))?;
     if !key.kind.can_sign() {
         return Err(Error::invalid(format!("key type {} does not support signing", key.kind.name())));
     }
@@ -55,7 +54,7 @@ pub(super) async fn sign(mut call: Call<'_>, name: &str, algorithm: Option<&str>
 /// Checks signatures or HMACs.
 pub(super) async fn verify(mut call: Call<'_>, name: &str, algorithm: Option<&str>) -> Result<Response> {
     let is_hmac = has_hmac_input(call.request)?;
-    let key = key_cache::load(&mut call, name).await?;
+    let key = Key::load(&mut call, name).await?;
     if is_hmac {
         let key = key.ok_or_else(|| Error::invalid("encryption key not found"))?;
         let hash = Hash::from_name(&requested_hash_name(call.request, algorithm, &["hash_algorithm", "algorithm"])?)?;
@@ -98,7 +97,7 @@ async fn verify_hmac(call: Call<'_>, key: Arc<Key>, hash: Hash) -> Result<Respon
 pub(super) async fn hmac(mut call: Call<'_>, name: &str, algorithm: Option<&str>) -> Result<Response> {
     let hash = Hash::from_name(&requested_hash_name(call.request, algorithm, &["algorithm"])?)?;
     let asked = call.request.integer("key_version")?.unwrap_or(0);
-    let key = key_cache::load(&mut call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
+    let key = Key::load(&mut call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
     key.check_usable()?;
     let latest = i64::from(key.latest);
     let number = match asked {

@@ -387,7 +387,7 @@ async fn an_outage_of_userinfo_takes_nobody_out_of_groups() {
 #[test]
 fn tokens_may_be_signed_with_es512() {
     let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).unwrap();
-    let key = holdfast_backend::jws::Es512Key::from_pem(&pair.serialize_pem()).unwrap();
+    let key = holdfast_backend::jws::JwsSigner::from_pem("ES512", &pair.serialize_pem()).unwrap();
     let mut mount = mount(&Issuer::new(), role());
     for (algorithms, fits) in [("", true), ("ES512", true), ("ES256", false)] {
         let config = json!({"jwt_validation_pubkeys": [pair.public_key_pem()], "jwt_supported_algs": algorithms});

@@ -129,7 +129,7 @@ async fn create_account_binding(call: Call<'_>, front: &str, params: &[&str]) ->
 async fn serve(mut call: Call<'_>, front: &str, step: DirectoryOperation, params: &[&str]) -> Result<Effect> {
     let (directory, of_directory, params) = split_directory_path(front, params);
     let settings = Settings::load(call.txn).await?;
-    let authority = Authority::load(call.txn).await?;
+    let authority = Authority::cached(&mut call).await?;
     if !settings.enabled || authority.cluster_path.is_empty() {
         let raw = RawBody { content_type: "application/json", body: Vec::new().into(), status: 404 };
         return Ok(Response { raw: Some(raw), ..Response::default() }.into());

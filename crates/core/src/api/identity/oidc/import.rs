@@ -92,7 +92,8 @@ fn parse_named_key(import: &Import<'_>, old: &Object) -> ImportResult<NamedKey> 
 
 /// Reads a private JWK, and tries to sign with it.
 fn parse_key_pair(algorithm: &str, jwk: &Object, since: UnixTime) -> ImportResult<SigningKeyPair> {
-    let pair = private_pem(jwk).map(|pem| SigningKeyPair { pem, public: public_jwk(jwk), since });
+    let pair =
+        private_pem(jwk).map(|pem| SigningKeyPair { pem, public: public_jwk(jwk), since, ..SigningKeyPair::default() });
     let pair = pair.filter(|pair| pair.sign(algorithm, &Map::new()).is_ok());
     pair.ok_or_else(|| ImportError::unusable("its private key cannot be read"))
 }

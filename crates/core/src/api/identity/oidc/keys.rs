@@ -1,23 +1,23 @@
 //! Keys that sign identity tokens. The next key is published before it is used, so that clients which cache the public
 //! keys already know it. A key that is too old is replaced when the next token is signed.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::oidc::provider::{DEFAULT, check_key_unused, check_unused};
-use crate::api::identity::oidc::{DAY, ROLES, Role, list_in_read_set};
+use crate::api::identity::oidc::{DAY, Role, list_in_read_set, select_users};
 use crate::api::identity::optional_text;
 use crate::jobs::gate::admits_rotation;
-use holdfast_backend::jws::{ES512, Es512Key};
+use crate::request::oidc_references;
+use holdfast_backend::jws::{ES512, JwsSigner};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::rotation::timing::unless_future;
-use holdfast_backend::{MountTxn, json as record};
+use holdfast_backend::{MountTxn, json as record, record_cache};
 use holdfast_base::runtime::{Entropy, Offload, Pool, UnixTime};
 
 pub(super) const KEYS: &str = "oidc/key/";
@@ -45,12 +45,14 @@ pub(super) struct NamedKey {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct SigningKeyPair {
-    /// PKCS #8 in PEM.
+    /// PEM: PKCS #8, or PKCS #1 for an imported RSA key.
     pub pem: String,
     /// Public key as a JWK, with its id.
     pub public: Value,
     /// When the key started to sign tokens.
     pub since: UnixTime,
+    #[serde(skip)]
+    pub signer: Arc<OnceLock<Option<JwsSigner>>>,
 }
 
 /// Public key of a pair that no longer signs tokens.
@@ -68,14 +70,7 @@ impl SigningKeyPair {
         let name = algorithm.to_string();
         let made = offload.run(Pool::Compute, move || generate_pem(&name, &seed)).await;
         let mut pair = SigningKeyPair { pem: made?, ..SigningKeyPair::default() };
-        let mut public = match algorithm {
-            ES512 => Es512Key::from_pem(&pair.pem).ok_or_else(key_error)?.public_jwk(),
-            _ => {
-                let (key, algorithm) = pair.load_key(algorithm)?;
-                let jwk = Jwk::from_encoding_key(&key, algorithm).map_err(|_| key_error())?;
-                serde_json::to_value(jwk).map_err(|_| key_error())?
-            }
-        };
+        let mut public = pair.signer(algorithm)?.public_jwk().ok_or_else(key_error)?;
         (public["kid"], public["use"]) = (id.into(), "sig".into());
         pair.public = public;
         Ok(pair)
@@ -84,22 +79,12 @@ impl SigningKeyPair {
     /// Returns a token with these claims.
     pub(super) fn sign(&self, algorithm: &str, claims: &Map<String, Value>) -> Result<String> {
         let id = self.public["kid"].as_str().unwrap_or_default();
-        if algorithm == ES512 {
-            return Es512Key::from_pem(&self.pem).and_then(|key| key.sign(id, claims)).ok_or_else(key_error);
-        }
-        let (key, algorithm) = self.load_key(algorithm)?;
-        encode(&Header { kid: Some(id.into()), ..Header::new(algorithm) }, claims, &key).map_err(|_| key_error())
+        self.signer(algorithm)?.sign(id, claims).ok_or_else(key_error)
     }
 
-    /// Returns the private key and its algorithm for signing.
-    fn load_key(&self, algorithm: &str) -> Result<(EncodingKey, Algorithm)> {
-        let pem = self.pem.as_bytes();
-        let key = match algorithm.as_bytes() {
-            [b'R', ..] => EncodingKey::from_rsa_pem(pem),
-            [b'E', b'S', ..] => EncodingKey::from_ec_pem(pem),
-            _ => EncodingKey::from_ed_pem(pem),
-        };
-        Ok((key.map_err(|_| key_error())?, algorithm.parse().map_err(|_| key_error())?))
+    /// A new algorithm replaces the key pairs, so each pair has only one.
+    fn signer(&self, algorithm: &str) -> Result<&JwsSigner> {
+        self.signer.get_or_init(|| JwsSigner::from_pem(algorithm, &self.pem)).as_ref().ok_or_else(key_error)
     }
 }
 
@@ -190,14 +175,17 @@ pub(super) async fn load_signing_key(
     core: &Core,
     context: &mut EndpointContext<'_>,
     name: &str,
-) -> Result<Option<NamedKey>> {
-    let Some(mut key) = find_key(context, name).await? else { return Ok(None) };
+) -> Result<Option<Arc<NamedKey>>> {
+    let memory = core.mounts.open_cache(context.unsealed, &context.authorized.mount).await?;
+    let path = format!("{KEYS}{name}");
+    let found = record_cache::get(&mut context.mount_view(), &memory, &path, record::decode::<NamedKey>).await?;
+    let Some(mut key) = found else { return Ok(None) };
     if context.now.since(unless_future(key.signing.since, context.now)) >= key.rotation_period
         && admits_rotation(core).await?
     {
-        let runtime = &core.runtime;
+        let (runtime, key) = (&core.runtime, Arc::make_mut(&mut key));
         key.rotate(key.verification_ttl, context.now, &runtime.entropy, &runtime.offload).await?;
-        record::put(&mut context.mount_view(), &format!("{KEYS}{name}"), &key);
+        record::put(&mut context.mount_view(), &path, key);
     }
     Ok(Some(key))
 }
@@ -277,15 +265,11 @@ pub(super) async fn rotate_key(core: &Core, context: &mut EndpointContext<'_>) -
 }
 
 /// Returns the names of the roles that use the request's key and are `chosen`.
-async fn select_roles(context: &mut EndpointContext<'_>, chosen: impl Fn(&Role) -> bool) -> Result<Vec<String>> {
-    let mut users = Vec::new();
-    for name in list_in_read_set(context, ROLES).await? {
-        let role: Option<Role> = record::get(&mut context.mount_view(), &format!("{ROLES}{name}")).await?;
-        if role.is_some_and(|role| role.key == context.param() && chosen(&role)) {
-            users.push(name);
-        }
-    }
-    Ok(users)
+async fn select_roles(
+    context: &mut EndpointContext<'_>,
+    chosen: impl Fn(Role) -> bool + Send + Sync,
+) -> Result<Vec<String>> {
+    select_users(context, &oidc_references::ROLES, oidc_references::KEY, chosen).await
 }
 
 pub(super) async fn delete_key(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
