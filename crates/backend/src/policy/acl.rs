@@ -18,6 +18,7 @@ use super::parameters::Parameters;
 use super::parse::{PathRule, Policy};
 use super::path::{lowercase_policy_name, lowercase_segments};
 use super::pattern::Pattern;
+use super::pattern_table::PatternTable;
 use super::template::{AllowedChars, BudgetExceeded, TemplateBudget};
 use super::{name, root_paths, template};
 use crate::logical::Operation;
@@ -38,14 +39,13 @@ pub struct Acl {
     /// See [`Acl::below`].
     prefix: String,
     exact: BTreeMap<Box<str>, Rule>,
-    /// Highest priority first.
-    patterns: Vec<(Pattern, Rule)>,
+    patterns: PatternTable<Rule>,
     /// Time at which the next rule expires; then the ACL has to be built again.
     until: Option<UnixTime>,
     /// Whether the path of a rule would change in lower case.
     has_capitals: bool,
     has_denials: bool,
-    /// Bytes that the values of templates have added to the paths.
+    /// Bytes that the values of templates have added to the paths, and those of copied rules.
     template_bytes: usize,
     template_error: Option<BudgetExceeded>,
     /// The policies to which the grants of the rules refer.
@@ -53,6 +53,8 @@ pub struct Acl {
     /// A rule grants nothing if a value of its templates is empty or has a slash, but it may narrow a wider rule. If the
     /// caller has such a value, a request must also pass these rules, which take each value as it is.
     ceiling: Option<Box<Acl>>,
+    /// All rules without a prefix, if [`Acl::below`] has dropped some and any rule denies.
+    unprefixed: Option<Box<Acl>>,
     /// See [`Acl::with_approval`].
     approved: Vec<Factor>,
 }
@@ -172,7 +174,7 @@ impl Acl {
         }
         if let (Err(error), false) = (budget.check(), acl.root) {
             let denial = Rule { capabilities: Capabilities::of(&[Capability::Deny]), ..Rule::default() };
-            let patterns = Pattern::parse("*").map(|all| (all, denial)).into_iter().collect();
+            let patterns = PatternTable::new(Pattern::parse("*").map(|all| (all, denial)).into_iter().collect());
             return Acl {
                 patterns,
                 until: acl.until,
@@ -181,7 +183,7 @@ impl Acl {
                 ..Acl::default()
             };
         }
-        Acl { patterns: sort_by_priority(patterns), template_bytes: budget.spent(), ..acl }
+        Acl { patterns: PatternTable::new(patterns), template_bytes: budget.spent(), ..acl }
     }
 
     fn add_rule(
@@ -218,13 +220,29 @@ impl Acl {
     /// Returns the rules for the requests of a namespace below that of the policies. `prefix` is the path between the
     /// two, with its slash. All methods then take paths within that namespace, and put `prefix` in front to find the rule.
     #[must_use]
-    pub fn below(self, prefix: &str) -> Acl {
+    pub fn below(mut self, prefix: &str) -> Acl {
         if prefix.is_empty() {
             return self;
         }
-        let mut acl =
-            Acl { prefix: format!("{}{prefix}", self.prefix), exact: BTreeMap::new(), patterns: Vec::new(), ..self };
-        acl.ceiling = acl.ceiling.map(|ceiling| Box::new(ceiling.below(prefix)));
+        if self.has_denials() && self.prefix.is_empty() {
+            let (exact, patterns) = (self.exact.clone(), self.patterns.clone());
+            let of_patterns = patterns.rows().iter().map(|(pattern, _)| pattern.to_string().len());
+            let paths = exact.keys().map(|path| path.len()).chain(of_patterns);
+            self.template_bytes += paths.map(|bytes| size_of::<(Pattern, Rule)>() + bytes).sum::<usize>();
+            let (has_capitals, has_denials) = (self.has_capitals, true);
+            self.unprefixed = Some(Box::new(Acl { exact, patterns, has_capitals, has_denials, ..Acl::default() }));
+        }
+        self.restrict_to(prefix)
+    }
+
+    fn restrict_to(self, prefix: &str) -> Acl {
+        let mut acl = Acl {
+            prefix: format!("{}{prefix}", self.prefix),
+            exact: BTreeMap::new(),
+            patterns: PatternTable::default(),
+            ..self
+        };
+        acl.ceiling = acl.ceiling.map(|ceiling| Box::new(ceiling.restrict_to(prefix)));
         // The parser could not know that `a/sys/policies/acl/Admin` names a policy.
         let depth = acl.depth();
         let spell = |path: &str| {
@@ -237,12 +255,12 @@ impl Acl {
             }
         }
         let mut patterns: BTreeMap<Pattern, Rule> = BTreeMap::new();
-        for (pattern, rule) in self.patterns {
+        for (pattern, rule) in self.patterns.into_rows() {
             if pattern.can_match_below(&acl.prefix) {
                 patterns.entry(pattern.respell(spell)).or_default().merge_rule(&rule);
             }
         }
-        Acl { patterns: sort_by_priority(patterns), ..acl }
+        Acl { patterns: PatternTable::new(patterns), ..acl }
     }
 
     /// Returns the argument of [`Acl::below`]; empty within the policies' own namespace.
@@ -306,7 +324,7 @@ impl Acl {
         let mut patterns: BTreeMap<Pattern, Rule> = BTreeMap::new();
         let is_relevant =
             |pattern: &Pattern| pattern.may_match_ignoring_case(lowered) && pattern.can_match_below(&prefix);
-        for (pattern, rule) in self.patterns.iter().filter(|(pattern, _)| is_relevant(pattern)) {
+        for (pattern, rule) in self.patterns.rows().iter().filter(|(pattern, _)| is_relevant(pattern)) {
             for pattern in pattern.lowercase_variants(segments) {
                 patterns.entry(pattern).or_default().merge_rule(rule);
             }
@@ -314,7 +332,7 @@ impl Acl {
         Acl {
             prefix: self.prefix.clone(),
             exact,
-            patterns: sort_by_priority(patterns),
+            patterns: PatternTable::new(patterns),
             has_denials: self.has_denials,
             ceiling: self.ceiling().map(|ceiling| Box::new(ceiling.lowercase_rules(lowered, segments))),
             ..Acl::default()
@@ -381,7 +399,11 @@ impl Acl {
 
     /// Returns the number of patterns that a check may have to try.
     pub fn pattern_count(&self) -> usize {
-        self.patterns.len()
+        self.patterns.rows().len()
+    }
+
+    pub(super) fn unprefixed(&self) -> Option<&Acl> {
+        self.unprefixed.as_deref()
     }
 
     pub(super) fn ceiling(&self) -> Option<&Acl> {
@@ -454,7 +476,7 @@ impl Acl {
     #[must_use]
     pub fn with_approval(&self, factors: &[Factor]) -> Acl {
         let mut acl = Acl { approved: factors.to_vec(), ..self.clone() };
-        let rules = acl.exact.values_mut().chain(acl.patterns.iter_mut().map(|(_, rule)| rule));
+        let rules = acl.exact.values_mut().chain(acl.patterns.values_mut());
         for limits in rules.filter_map(|rule| rule.parameters.as_mut()) {
             limits.factors.retain(|factor| !factors.contains(factor));
         }
@@ -480,6 +502,7 @@ impl Acl {
     pub fn rule_matches(&self, path: &str, operation: Operation, other: &str) -> bool {
         let Some(rule) = self.find_rule(path, operation) else { return false };
         self.patterns
+            .rows()
             .iter()
             .any(|(pattern, known)| std::ptr::eq(known, rule) && pattern.matches(&self.with_prefix(other)))
     }
@@ -519,7 +542,7 @@ impl Acl {
             _ => pattern,
         };
         let mut patterns = Map::new();
-        for (pattern, rule) in &self.patterns {
+        for (pattern, rule) in self.patterns.rows() {
             patterns.entry(key(inner(&pattern.to_string()))).or_insert_with(|| shown(rule));
         }
         serde_json::json!({ "root": false, "exact_paths": exact, "glob_paths": patterns })
@@ -534,7 +557,7 @@ impl Acl {
         let bare = mount.strip_suffix('/').unwrap_or(mount);
         self.root
             || self.exact.iter().any(|(path, rule)| grants(rule) && (path.starts_with(mount) || **path == *bare))
-            || self.patterns.iter().any(|(pattern, rule)| grants(rule) && pattern.can_match_below(mount))
+            || self.patterns.rows().iter().any(|(pattern, rule)| grants(rule) && pattern.can_match_below(mount))
     }
 
     /// Returns the rule that applies to a path, together with its own path, which a real request does not need.
@@ -544,7 +567,7 @@ impl Acl {
         let is_exact = |path: &&str| self.exact.get(*path).is_some_and(|exact| std::ptr::eq(exact, rule));
         let path = match [path, path.strip_suffix('/').unwrap_or(path)].into_iter().find(is_exact) {
             Some(exact) => exact.to_string(),
-            None => self.patterns.iter().find(|(_, other)| std::ptr::eq(other, rule))?.0.to_string(),
+            None => self.patterns.rows().iter().find(|(_, other)| std::ptr::eq(other, rule))?.0.to_string(),
         };
         Some(MergedRule { path, capabilities: rule.capabilities, parameters: rule.parameters.clone() })
     }
@@ -555,8 +578,8 @@ impl Acl {
         if let Some(rule) = self.exact.get(path).or_else(|| self.exact.get(bare?)) {
             return Some(rule);
         }
-        let found = self.patterns.iter().find(|(pattern, _)| pattern.matches(path));
-        let of_bare = bare.and_then(|bare| self.patterns.iter().find(|(pattern, _)| pattern.matches(bare)));
+        let found = self.patterns.find(path);
+        let of_bare = bare.and_then(|bare| self.patterns.find(bare));
         let (Some((pattern, rule)), Some((bare_pattern, bare_rule))) = (found, of_bare) else {
             return found.or(of_bare).map(|(_, rule)| rule);
         };
@@ -606,12 +629,6 @@ pub fn for_each_granting_policy(
 /// Returns the rest of a path after `count` segments and their slashes.
 fn skip_segments(path: &str, count: usize) -> Option<&str> {
     path.splitn(count + 1, '/').nth(count)
-}
-
-fn sort_by_priority(patterns: BTreeMap<Pattern, Rule>) -> Vec<(Pattern, Rule)> {
-    let mut patterns: Vec<(Pattern, Rule)> = patterns.into_iter().collect();
-    patterns.sort_by(|(a, _), (b, _)| b.compare_priority(a));
-    patterns
 }
 
 /// Returns the paths of a rule for this caller, each with its pattern unless it is exact. There are none if the rule

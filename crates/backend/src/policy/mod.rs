@@ -18,6 +18,7 @@ pub mod parse;
 pub mod password;
 pub mod path;
 pub mod pattern;
+mod pattern_table;
 pub mod root_paths;
 pub mod rule_set;
 pub mod synonyms;

@@ -71,6 +71,11 @@ impl Pattern {
         }
     }
 
+    /// Returns the text before the first wildcard, with which every matching path begins.
+    pub(super) fn head(&self) -> &[u8] {
+        self.body.as_bytes().get(..self.first).unwrap_or_default()
+    }
+
     fn is_wildcard(&self, segment: usize) -> bool {
         self.wildcards.binary_search(&segment).is_ok()
     }
