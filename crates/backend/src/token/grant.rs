@@ -1,7 +1,10 @@
 //! Decides which policies a new token may get.
 
-use super::role::{Role, matches_any_glob};
+use std::collections::BTreeSet;
+
+use super::role::Role;
 use crate::policy::name;
+use holdfast_base::text::glob::GlobSet;
 
 /// Requested policies of a new token, and the rights of the client.
 pub struct PolicyRequest<'a> {
@@ -33,7 +36,7 @@ pub fn grant_policies(asked: PolicyRequest<'_>, role: Option<&Role>) -> Result<V
     // In this case the client needs the policy `default` itself to give it.
     let is_of_the_makers = !asked.sudo && naming.is_none() && forbidding.is_none();
     let adds_default = !no_default
-        && !role.is_some_and(|role| role.disallows(name::DEFAULT))
+        && role.is_none_or(|role| role.find_disallowed(&[name::DEFAULT]).is_none())
         && (!is_of_the_makers || asked.makers.iter().any(|policy| policy == name::DEFAULT));
     let mut given = match (asked.policies, naming) {
         (Some(policies), _) => policies,
@@ -51,18 +54,19 @@ pub fn grant_policies(asked: PolicyRequest<'_>, role: Option<&Role>) -> Result<V
         allowed.extend(adds_default.then(|| name::DEFAULT.to_string()));
         let allowed = name::normalize_for_token(&allowed);
         let globs = &role.allowed_policies_glob;
-        if !given.iter().all(|policy| allowed.contains(policy) || matches_any_glob(globs, policy)) {
+        let patterns = GlobSet::new(globs.iter().map(String::as_str), given.len());
+        if !given.iter().all(|policy| allowed.binary_search(policy).is_ok() || patterns.matches(policy)) {
             return Err(GrantError::NotAllowed {
                 given: format_list(&given),
                 allowed: format_list(&allowed),
                 globs: format_list(globs),
             });
         }
-    } else if is_of_the_makers && !given.iter().all(|policy| asked.makers.contains(policy)) {
+    } else if is_of_the_makers && !BTreeSet::from_iter(&given).is_subset(&BTreeSet::from_iter(asked.makers)) {
         return Err(GrantError::NotOfTheMaker);
     }
-    if let Some(policy) = given.iter().find(|policy| role.is_some_and(|role| role.disallows(policy))) {
-        return Err(GrantError::Disallowed(policy.clone()));
+    if let Some(policy) = role.and_then(|role| role.find_disallowed(&given)) {
+        return Err(GrantError::Disallowed(policy.into()));
     }
     if is_root && !asked.makers.iter().any(|policy| policy == name::ROOT) {
         return Err(GrantError::Root);
@@ -120,6 +124,26 @@ mod tests {
     /// Returns the requested policies. An empty text is a request without a list, a dash a request with an empty list.
     fn requested_policies(text: &str) -> Option<Vec<String>> {
         (!text.is_empty()).then(|| names(text.trim_matches('-')))
+    }
+
+    /// A comparison of each pair would take minutes.
+    #[test]
+    fn long_lists_of_a_role_meet_a_long_request() {
+        let list = |shape: &str| Vec::from_iter((0..40_000).map(|number| shape.replace('#', &number.to_string())));
+        let role = Role {
+            allowed_policies: list("named-#"),
+            allowed_policies_glob: list("*-#-app"),
+            disallowed_policies: list("other-#"),
+            disallowed_policies_glob: list("*-#-admin*"),
+            ..Role::default()
+        };
+        let grant = |last: &str| {
+            let policies = Some([list("team-#-app"), names(last)].concat());
+            let asked = PolicyRequest { policies, no_default_policy: true, makers: &[], sudo: false };
+            grant_policies(asked, Some(&role)).map(|given| given.len())
+        };
+        assert_eq!(grant("named-7"), Ok(40_001));
+        assert_eq!(grant("x-7-admin-7-app"), Err(GrantError::Disallowed("x-7-admin-7-app".into())));
     }
 
     /// Parses allowed / disallowed / allowed globs / disallowed globs, and `!` for a role without `default`.

@@ -1,5 +1,6 @@
 //! Token roles: they set properties of the tokens that are created through them, whatever the client requests.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use holdfast_base::cidr::Cidr;
 use holdfast_base::records::codec::{self, Record, UnreadableRecord};
 use holdfast_base::records::schema::{Kind, NAMESPACE_ROOT, key};
-use holdfast_base::text::glob::matches_glob;
+use holdfast_base::text::glob::{GlobSet, matches_glob};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
@@ -146,13 +147,16 @@ impl Role {
         !self.allowed_policies.is_empty() || !self.allowed_policies_glob.is_empty()
     }
 
-    pub fn disallows(&self, policy: &str) -> bool {
-        self.disallowed_policies.iter().any(|name| name == policy)
-            || matches_any_glob(&self.disallowed_policies_glob, policy)
+    /// Returns the first of these policies that the role forbids.
+    pub(super) fn find_disallowed<'a, S: AsRef<str>>(&self, policies: &'a [S]) -> Option<&'a str> {
+        let names = BTreeSet::from_iter(self.disallowed_policies.iter().map(String::as_str));
+        let globs = GlobSet::new(self.disallowed_policies_glob.iter().map(String::as_str), policies.len());
+        policies.iter().map(S::as_ref).find(|policy| names.contains(policy) || globs.matches(policy))
     }
 
     pub fn allows_alias(&self, alias: &str) -> bool {
-        self.allowed_entity_aliases.as_deref().is_some_and(|globs| matches_any_glob(globs, &alias.to_lowercase()))
+        let alias = alias.to_lowercase();
+        self.allowed_entity_aliases.iter().flatten().any(|glob| matches_glob(glob, &alias))
     }
 }
 
@@ -166,11 +170,6 @@ pub fn is_valid_name(name: &str) -> bool {
 /// Returns whether the text is a valid path suffix: like a name, with at least three characters.
 pub fn is_path_suffix(suffix: &str) -> bool {
     suffix.len() >= 3 && is_valid_name(suffix)
-}
-
-/// Returns whether one of the patterns matches; `*` stands for any text, also an empty one.
-pub(super) fn matches_any_glob(patterns: &[String], text: &str) -> bool {
-    patterns.iter().any(|pattern| matches_glob(pattern, text))
 }
 
 #[cfg(test)]

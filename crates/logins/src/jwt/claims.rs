@@ -1,6 +1,6 @@
 //! Compares the claims of a verified token with the conditions of a role.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Map, Value};
@@ -9,7 +9,7 @@ use super::config::Config;
 use super::role::Role;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::text::glob::matches_glob;
+use holdfast_base::text::glob::GlobSet;
 
 /// Accepted difference between the clocks of the issuer and of this server, if the role sets none.
 const SKEW: Duration = Duration::from_secs(60);
@@ -30,7 +30,7 @@ pub(super) fn check(claims: &Map<String, Value>, role: &Role, config: &Config, n
     match (role.bound_audiences.is_empty(), audiences.is_empty()) {
         // The token was issued for an audience, and the role does not say that this server is one.
         (true, false) => return Err(invalid_claims("audience claim found in JWT but no audiences bound to the role")),
-        (false, _) if !audiences.iter().any(|audience| role.bound_audiences.contains(audience)) => {
+        (false, _) if BTreeSet::from_iter(&audiences).is_disjoint(&BTreeSet::from_iter(&role.bound_audiences)) => {
             return Err(invalid_claims("the audience is none of the bound ones"));
         }
         _ => {}
@@ -38,11 +38,10 @@ pub(super) fn check(claims: &Map<String, Value>, role: &Role, config: &Config, n
     for (name, allowed) in &role.bound_claims {
         let found = find_claim(claims, name).ok_or_else(|| invalid_claims(&format!("claim {name:?} is missing")))?;
         let found = match found {
-            Value::Array(values) => values.iter().collect(),
-            value => vec![value],
+            Value::Array(values) => values.as_slice(),
+            value => std::slice::from_ref(value),
         };
-        let fits = |value: &Value| allowed.iter().any(|allowed| matches_bound_claim(allowed, value, role.globs));
-        if !found.into_iter().any(fits) {
+        if !matches_bound_claim(allowed, found, role.globs) {
             return Err(invalid_claims(&format!("claim {name:?} does not match any associated bound claim values")));
         }
     }
@@ -148,19 +147,76 @@ pub(super) fn claims_to_metadata(claims: &Map<String, Value>, role: &Role) -> Re
     Ok(metadata)
 }
 
-fn matches_bound_claim(allowed: &Value, found: &Value, globs: bool) -> bool {
-    match (allowed, found) {
-        (Value::String(pattern), Value::String(text)) if globs => matches_glob(pattern, text),
-        // The command line sends `true` as a text.
-        (Value::String(text), Value::Bool(flag)) => text == if *flag { "true" } else { "false" },
-        // Some issuers write 12 as `12.0`. Large numbers must be equal as texts, because a float would round them.
-        (Value::Number(bound), Value::Number(number)) if bound != number => {
-            bound.as_f64().is_some_and(|bound| bound.abs() < 1e15 && number.as_f64() == Some(bound))
+/// Returns whether one of the found values is allowed. Both lists may be long.
+fn matches_bound_claim(allowed: &[Value], found: &[Value], globs: bool) -> bool {
+    let patterns = GlobSet::new(allowed.iter().filter(|_| globs).filter_map(Value::as_str), found.len());
+    let allowed = BTreeSet::from_iter(allowed.iter().map(ClaimValue::of));
+    found.iter().any(|value| {
+        allowed.contains(&ClaimValue::of(value))
+            || match value {
+                Value::String(text) => patterns.matches(text),
+                // The command line sends `true` as a text.
+                Value::Bool(flag) => allowed.contains(&ClaimValue::Text(if *flag { "true" } else { "false" })),
+                _ => false,
+            }
+    })
+}
+
+/// A value in the form for comparisons.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum ClaimValue<'a> {
+    Text(&'a str),
+    /// The bits of a float: some issuers write 12 as `12.0`.
+    SmallNumber(u64),
+    /// Large numbers must be equal as texts, because a float would round them.
+    Json(String),
+}
+
+impl ClaimValue<'_> {
+    fn of(value: &Value) -> ClaimValue<'_> {
+        match (value, value.as_f64().filter(|number| number.abs() < 1e15)) {
+            (Value::String(text), _) => ClaimValue::Text(text),
+            // The addition turns -0 into 0.
+            (_, Some(number)) => ClaimValue::SmallNumber((number + 0.0).to_bits()),
+            (_, None) => ClaimValue::Json(value.to_string()),
         }
-        _ => allowed == found,
     }
 }
 
 pub(super) fn invalid_claims(reason: &str) -> Error {
     Error::invalid(format!("error validating token: {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// A comparison of each pair would take minutes.
+    #[test]
+    fn many_bound_values_meet_many_claim_values() {
+        let texts =
+            |shape: &str| Vec::from_iter((0..40_000).map(|number| json!(shape.replace('#', &number.to_string()))));
+        let (allowed, mut found) = (texts("repo:company/*-#"), texts("repo:company/app-#x"));
+        assert!(!matches_bound_claim(&allowed, &found, true));
+        found.push(json!("repo:company/app-39999"));
+        assert!(matches_bound_claim(&allowed, &found, true) && !matches_bound_claim(&allowed, &found, false));
+    }
+
+    #[test]
+    fn values_match_by_their_meaning() {
+        for (allowed, found, matches) in [
+            (json!(12), json!(12.0), true),
+            (json!(0), json!(-0.0), true),
+            (json!("12"), json!(12), false),
+            (json!(9_007_199_254_740_993_u64), json!(9_007_199_254_740_992_u64), false),
+            (json!("true"), json!(true), true),
+            (json!(true), json!("true"), false),
+            (json!("null"), json!(null), false),
+        ] {
+            let shown = format!("{allowed} {found}");
+            assert_eq!(matches_bound_claim(&[allowed], &[found], true), matches, "{shown}");
+        }
+    }
 }
