@@ -66,10 +66,11 @@ const PLAIN_RUNS: &str = "scripts";
 const FOLDERS_MAX: usize = 5;
 
 /// Jobs that no script can give work, with the reasons.
-const JOBS_WITHOUT_SCRIPT: [(&str, &str); 3] = [
+const JOBS_WITHOUT_SCRIPT: [(&str, &str); 4] = [
     ("last_uses", "its records only note uses, and no request depends on them"),
     ("migrate_aliases", "it converts records of an older release"),
     ("index_token_paths", "it indexes the tokens of an older release"),
+    ("index_references", "it indexes the policies, connections and OIDC objects of an older release"),
 ];
 
 /// The cases of one kind.

@@ -15,6 +15,7 @@ use crate::logical::endpoint::EndpointInfo;
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::objects::{CredentialSource, ObjectKind, Objects, StoredRecord};
 use crate::policy::aliases::{ObjectNames, PathAlias};
+use crate::reference_index::ReferenceIndex;
 use crate::{
     Accounts, BoxResult, Call, ExternalContext, ExternalIntent, ExternalResult, Leases, Logins, MountTxn, RecordWrite,
     RenewalLimits,
@@ -116,6 +117,9 @@ pub struct Description<'a> {
     /// The starts of the keys that the report leaves out: indexes, other records that change only together with a named
     /// one, and those that only earlier releases wrote.
     pub unnamed_records: &'static [&'static str],
+    /// The indexes to which the core adds the records of earlier releases and of imports. It does not do so for a mount that
+    /// is recovered from a snapshot, so `mount_recovery` must refuse that.
+    pub reference_indexes: &'static [ReferenceIndex],
     /// Returns the objects of a record whose names or parts `named_records` cannot give.
     pub split_record: fn(&StoredRecord<'_>) -> Option<Objects>,
     /// The credentials that the reports show.
@@ -151,6 +155,7 @@ impl Description<'_> {
         snapshot_advice: None,
         named_records: &[],
         unnamed_records: &[],
+        reference_indexes: &[],
         split_record: |_| None,
         credentials: &[],
         database_plugins: &[],

@@ -64,6 +64,17 @@ pub trait MountTxn: Send {
         })
     }
 
+    /// Like [`MountTxn::scan`], but the commit fails if another request writes or deletes a key in this range meanwhile. That
+    /// takes less room in the read set than a few keys do. `limit` is at most 65,536.
+    fn scan_checked<'a>(&'a mut self, prefix: &'a str, after: &'a str, limit: u32) -> BoxResult<'a, Vec<String>> {
+        self.scan(prefix, after, limit as usize)
+    }
+
+    /// Returns whether each [`ReferenceIndex`](crate::reference_index::ReferenceIndex) has all its records.
+    fn has_complete_indexes(&mut self) -> BoxResult<'_, bool> {
+        Box::pin(std::future::ready(Ok(false)))
+    }
+
     /// Sets a new key in a separate commit before the transaction's, for data that does not fit into one log entry. The
     /// transaction must also write a record that refers to the key, and must not read the key. If the transaction fails,
     /// the key may stay: the backend must delete keys to which no record refers.

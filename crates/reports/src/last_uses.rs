@@ -17,17 +17,21 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, LAST_USES};
 use holdfast_base::runtime::UnixTime;
 use holdfast_core::Core;
-use holdfast_core::request::uses::{Day, ObjectId, day_of};
+use holdfast_core::request::uses::{Day, KEY_BYTES_MAX, ObjectId, Use, day_of};
+use holdfast_kv::{kv1, kv2};
 use holdfast_node::state::{UnsealedKeys, settings};
-use holdfast_raft::barrier::BarrierTxn;
 use holdfast_raft::transport::MessageKind;
 use holdfast_raft::types::Incarnation;
 
 /// Nodes of earlier versions note nothing.
 pub(crate) const CLUSTER_VERSION: u32 = 8;
 
-/// Older records are deleted, because their objects may be gone. No report asks for a longer period.
+/// Older records are deleted. No report asks for a longer period.
 pub(crate) const KEPT_DAYS: Day = 400;
+
+/// A record stays this long even without its object. A request notes a use before its commit, and only once a day, also if it
+/// creates the object again.
+const DAYS_WITHOUT_OBJECT: Day = 1;
 
 const PAUSE: Duration = Duration::from_secs(60);
 const POLL_DEADLINE: Duration = Duration::from_secs(3);
@@ -36,10 +40,10 @@ const POLL_DEADLINE: Duration = Duration::from_secs(3);
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Size of a note in a log entry, with a margin.
-const NOTE_BYTES: usize = 256;
+const NOTE_BYTES: usize = 256 + KEY_BYTES_MAX;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct LastUse(Day);
+struct LastUse(Use);
 
 impl Record for LastUse {
     const NAME: &'static str = "day of a last use";
@@ -99,7 +103,7 @@ pub(crate) async fn read(core: &Core, unsealed: &UnsealedKeys, objects: &[Object
     txn.prefetch(keys.clone()).await?;
     for key in keys {
         days.push(
-            txn.get(&key).await?.map(|stored| codec::decode::<LastUse>(&key, &stored)).transpose()?.map(|it| it.0),
+            txn.get(&key).await?.map(|stored| codec::decode::<LastUse>(&key, &stored)).transpose()?.map(|it| it.0.day),
         );
     }
     Ok(days)
@@ -108,7 +112,7 @@ pub(crate) async fn read(core: &Core, unsealed: &UnsealedKeys, objects: &[Object
 /// Never returns.
 pub(crate) async fn collect_periodically(core: &Core, term: u64) {
     let rounds = &core.feature::<Reports>().rounds;
-    let mut collector = Collector { core, term, stored: BTreeMap::new(), swept: Vec::new() };
+    let mut collector = Collector { core, term, stored: BTreeMap::new(), sweep_day: 0, unswept: None };
     loop {
         let _ = tokio::time::timeout(PAUSE, rounds.wanted.notified()).await;
         let number = rounds.begun.fetch_add(1, Ordering::SeqCst) + 1;
@@ -124,8 +128,9 @@ struct Collector<'a> {
     core: &'a Core,
     term: u64,
     stored: BTreeMap<Incarnation, PageId>,
-    /// The key behind the records that the last round has checked for their age.
-    swept: Vec<u8>,
+    /// The day on which the last sweep began, and the key at which it continues.
+    sweep_day: Day,
+    unswept: Option<Vec<u8>>,
 }
 
 impl Collector<'_> {
@@ -156,8 +161,8 @@ impl Collector<'_> {
         if old.as_ref() != Some(&new) {
             settings::put(&mut txn, LAST_USES, &new);
         }
-        self.sweep(&mut txn).await?;
         core.state.commit(txn).await?;
+        self.sweep(&unsealed).await?;
         Ok(if silent.is_empty() { Ok(since) } else { Err(format!("these nodes do not answer: {}", silent.join(", "))) })
     }
 
@@ -176,9 +181,9 @@ impl Collector<'_> {
             let mut txn = core.state.begin_in(unsealed, NamespaceId::ROOT);
             txn.raw_txn().bind_to_term(self.term);
             txn.raw_txn().bind_to_epoch(epoch);
-            for ((object, day), known) in page.notes.iter().zip(read(core, unsealed, &objects).await?) {
-                if known < Some(*day) {
-                    txn.put_record(key(*object), &LastUse(*day));
+            for ((object, note), known) in page.notes.iter().zip(read(core, unsealed, &objects).await?) {
+                if known < Some(note.day) {
+                    txn.put_record(key(*object), &LastUse(note.clone()));
                 }
             }
             core.state.commit(txn).await?;
@@ -189,20 +194,45 @@ impl Collector<'_> {
         }
     }
 
-    /// Deletes the outdated ones among the next page of records.
-    async fn sweep(&mut self, txn: &mut BarrierTxn) -> Result<()> {
-        let prefix = settings::key(LAST_USES);
-        let from = std::mem::take(&mut self.swept).max(schema::key_after(&prefix));
-        let records = txn.scan_untracked(&from, &schema::prefix_end(&prefix), self.page_size()).await?;
-        self.swept = records.last().map(|(key, _)| schema::key_after(key)).unwrap_or_default();
-        let oldest = day_of(self.core.access.time.for_deletion()).saturating_sub(KEPT_DAYS);
-        for (key, stored) in records {
-            if codec::decode::<LastUse>(&key, &stored)?.0 < oldest {
-                txn.delete(key);
+    /// Checks each record once a day, and deletes the outdated ones and those of deleted objects.
+    async fn sweep(&mut self, unsealed: &UnsealedKeys) -> Result<()> {
+        let (core, prefix) = (self.core, settings::key(LAST_USES));
+        let today = day_of(core.access.time.for_deletion());
+        if self.sweep_day != today && self.unswept.is_none() {
+            (self.sweep_day, self.unswept) = (today, Some(schema::key_after(&prefix)));
+        }
+        for _ in 0..core.runtime.limits.job_steps {
+            let Some(from) = &self.unswept else { break };
+            let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, self.term);
+            let records = txn.scan_untracked(from, &schema::prefix_end(&prefix), self.page_size()).await?;
+            for (key, stored) in &records {
+                let LastUse(Use { day, key: object }) = codec::decode(key, stored)?;
+                let age = today.saturating_sub(day);
+                if age > KEPT_DAYS || age > DAYS_WITHOUT_OBJECT && !exists(core, object).await? {
+                    txn.delete(key.clone());
+                }
             }
+            core.state.commit(txn).await?;
+            self.unswept = records.get(self.page_size() - 1).map(|(key, _)| schema::key_after(key));
+            tokio::task::yield_now().await;
         }
         Ok(())
     }
+}
+
+/// Returns whether the object with this [key](Use::key) exists. A key that was cut stands for all that begin with it.
+async fn exists(core: &Core, key: Vec<u8>) -> Result<bool> {
+    let end: fn(&[u8]) -> Vec<u8> = if key.len() < KEY_BYTES_MAX { schema::key_after } else { schema::prefix_end };
+    // The upgrade of a KV mount moves its secrets, so their new place is read last.
+    let upgraded = schema::split_data_key(&key)
+        .and_then(|(_, path)| path.strip_prefix(kv1::DATA.as_bytes()))
+        .map(|name| [schema::kind_prefix(&key), kv2::METADATA.as_bytes(), name].concat());
+    for key in std::iter::once(key).chain(upgraded) {
+        if !core.raft.state().keys(&key, &end(&key), 1).await?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn ask(core: &Core, member: Incarnation, poll: &Poll) -> Option<Page> {
@@ -230,7 +260,7 @@ mod tests {
 
     #[test]
     fn golden_bytes() {
-        codec::assert_stored_as(&LastUse(300), "01ac02");
+        codec::assert_stored_as(&LastUse(Use { day: 300, key: vec![7] }), "01ac020107");
         let coverage = Coverage { since: UnixTime(1), cluster_id: "c".into(), epoch: 3, runs: [(4, 5)].into() };
         assert_eq!(hex::encode(codec::encode(&coverage)), "0102016303010405");
     }

@@ -12,7 +12,7 @@ use crate::Reports;
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::runtime::TaskLock;
 use holdfast_core::Core;
-use holdfast_core::request::uses::{Day, ObjectId};
+use holdfast_core::request::uses::{ObjectId, Use};
 use holdfast_raft::transport::MessageKind;
 
 /// In the data directory.
@@ -35,7 +35,7 @@ pub(crate) type PageId = (u64, u64);
 pub(crate) struct Page {
     pub id: PageId,
     pub run: u64,
-    pub notes: Vec<(ObjectId, Day)>,
+    pub notes: Vec<(ObjectId, Use)>,
     /// Whether the node had no other notes when it answered.
     pub is_last: bool,
 }

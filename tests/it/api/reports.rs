@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use holdfast_backend::logical::Operation::{Read, Update};
+use holdfast_backend::logical::Operation::{Delete, Read, Update};
+use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::Runtime;
 use serde_json::{Value, json};
 
@@ -158,4 +159,34 @@ async fn a_report_has_only_what_its_caller_may_see() {
         assert_eq!(rows(&own, "", &["name"]).len(), if name == "unused" { 3 } else { 0 }, "{own}");
     }
     assert!(node.call(Read, "sys/reports/offboarding", &auditor, json!({ "entity": "hidden" })).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_day_of_a_last_use_ends_with_its_object() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (node, _, skipped) = start_counting(folder.path()).await;
+    let long = format!("old/{}", "x".repeat(300));
+    node.write("sys/mounts/old", json!({ "type": "kv" })).await;
+    node.write("sys/mounts/brief", json!({ "type": "kv" })).await;
+    for path in ["old/kept", &long, "old/gone", "brief/secret", "auth/token/roles/kept", "auth/token/roles/gone"] {
+        node.write(path, json!({ "orphan": true })).await;
+    }
+    let prefix = schema::key(Kind::Setting, schema::LAST_USES.as_bytes());
+    let count = async || {
+        unused(&node, "").await;
+        node.core().raft.state().all_keys(&prefix).await.expect("the keys").len()
+    };
+    let before = count().await;
+    for path in ["old/gone", "kv/metadata/used", "sys/mounts/brief", "auth/token/roles/gone"] {
+        node.call(Delete, path, &node.root, json!({})).await.expect("the deletion");
+    }
+    node.write("sys/mounts/old/tune", json!({ "options": { "version": "2" } })).await;
+    wait_until("the mount is upgraded", async || !node.has_key_with("v1/").await).await;
+    skipped.store(5 * DAY, Ordering::SeqCst);
+    // The root token is now older than a day, and gets a record.
+    wait_until("four records are deleted", async || count().await == before + 1 - 4).await;
+    let dated = rows(&node.report(&node.root, UNUSED, json!({ "period": "48h" })).await, "", &["last_used", "name"]);
+    for name in ["old/kept", &long, "kv/idle", "auth/token/roles/kept"] {
+        assert!(dated.iter().any(|row| row.ends_with(name) && row.starts_with('2')), "{name}: {dated:?}");
+    }
 }

@@ -16,6 +16,7 @@ use holdfast_node::identity::{Entity, Group};
 use holdfast_node::lease;
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::namespace::{NamespaceRecord, keys};
+use holdfast_node::state::reference_cursor;
 
 /// The names of the records of the mount `identity/`.
 pub(super) const IDENTITY: Description<'static> = Description {
@@ -27,7 +28,15 @@ pub(super) const IDENTITY: Description<'static> = Description {
         ("oidc/key/", KeyVersions, "oidc/key/"),
         ("oidc/role/", Roles, "oidc/role/"),
     ],
-    unnamed_records: &["discarded/", "oidc/client-id/", "oidc/ends/", "mfa/ends/"],
+    unnamed_records: &[
+        "discarded/",
+        "oidc/client-id/",
+        "oidc/ends/",
+        "mfa/ends/",
+        "oidc/role-uses/",
+        "oidc/client-uses/",
+        "oidc/provider-uses/",
+    ],
     ..Description::PLAIN
 };
 
@@ -37,6 +46,8 @@ const UNNAMED_SETTINGS: &[&str] = &[
     "revoke-prefix-fence",
     schema::VERSIONS,
     schema::POLICY_HISTORY,
+    schema::POLICY_REFERENCES,
+    reference_cursor::SETTING,
     schema::LAST_USES,
     batch_key::ISSUERS,
 ];

@@ -14,8 +14,13 @@ const SYSTEM: [u8; 16] = *b"\0holdfast-system";
 const NUMBER_END: usize = 5;
 
 /// Prefixes of the settings that each namespace has for itself.
-const OWN_SETTINGS: &[&str] =
-    &["password-policy/", "password-source/", "revoke-prefix-logins/", schema::POLICY_HISTORY];
+const OWN_SETTINGS: &[&str] = &[
+    "password-policy/",
+    "password-source/",
+    "revoke-prefix-logins/",
+    schema::POLICY_HISTORY,
+    schema::POLICY_REFERENCES,
+];
 
 /// The number of a namespace. The default is the root.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -158,6 +158,9 @@ pub const PENDING_MEMBERS: &str = "~pending/";
 /// Under `Kind::Setting`: prefix of the earlier versions of policies.
 pub const POLICY_HISTORY: &str = "policy-history/";
 
+/// Under `Kind::Setting`: prefix of the index of the policies that may name the accessor of an auth method.
+pub const POLICY_REFERENCES: &str = "policy-references/";
+
 /// Under `Kind::Setting`: prefix of the days on which objects were last used.
 pub const LAST_USES: &str = "last-use/";
 

@@ -7,8 +7,9 @@ use crate::Core;
 use holdfast_backend::logical::Result;
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::records::schema::{self, Kind};
-use holdfast_node::identity::{Group, pending_members, store};
+use holdfast_base::records::schema;
+use holdfast_node::identity::alias_search::AliasOwner;
+use holdfast_node::identity::{pending_members, store};
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::state::UnsealedKeys;
 
@@ -23,13 +24,11 @@ pub(super) async fn end_memberships(
     mount: &Mount,
 ) -> Result<bool> {
     let (namespace, mut ended) = (NamespaceId::new(mount.namespace), BTreeSet::new());
-    let mut pages = core.state.reader(namespace).pages(&[Kind::Group as u8])?;
-    while let Some(page) = pages.records().await? {
-        for (key, stored) in page {
-            let group: Group = codec::decode(&key, &unsealed.keyring.open(&key, &stored.value)?)?;
-            if group.external && group.alias.is_some_and(|alias| alias.mount_accessor == mount.accessor) {
-                ended.insert(group.id);
-            }
+    let reads = || core.state.begin_in(unsealed, namespace);
+    for id in AliasOwner::Group.at_mount(&mut reads(), &mount.accessor, usize::MAX).await? {
+        let group = store::group(&mut reads(), &id).await?.unwrap_or_default();
+        if group.external && group.alias.is_some_and(|alias| alias.mount_accessor == mount.accessor) {
+            ended.insert(id);
         }
     }
     let (mut txn, mut bytes) = (core.state.begin_job(unsealed, namespace, term), 0);

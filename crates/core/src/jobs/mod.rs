@@ -18,6 +18,7 @@ pub(crate) mod mounts;
 pub(crate) mod namespaces;
 mod paced;
 pub(crate) mod prefix_revocation;
+mod references;
 pub(crate) mod revocable_leases;
 pub(crate) mod rollback;
 mod scheduler;

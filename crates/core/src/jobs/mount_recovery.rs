@@ -9,7 +9,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::Core;
-use crate::request::uses::ObjectId;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::limits::MOUNTS_MAX;
 use holdfast_base::records::codec::{self, Record};
@@ -148,7 +147,7 @@ async fn copy_page(
         mount.store(&mut txn)?;
         txn.delete(mark_key());
         core.state.commit(txn).await?;
-        core.access.uses.note(ObjectId::of_copied_mount(&mount.uuid));
+        core.access.uses.note_copied_mount(mount);
         tracing::info!(mount = mount.path, records = recovery.copied_records, "recovered a mount from a snapshot");
         return Ok(());
     }

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::Core;
 use crate::jobs::leases::has_leases;
-use crate::request::uses::ObjectId;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
@@ -21,6 +20,7 @@ use holdfast_base::runtime::delay::hold_point;
 use holdfast_node::lease::{self, MountId};
 use holdfast_node::mounts::table::{Mount, read_mount};
 use holdfast_node::state::UnsealedKeys;
+use holdfast_node::state::reference_cursor::ReferenceCursor;
 use holdfast_raft::barrier::BarrierTxn;
 
 /// The mark of a transfer, under the UUID of the source.
@@ -57,7 +57,7 @@ pub(crate) async fn begin_transfer(core: &Core, txn: &mut BarrierTxn, source: &M
         )));
     }
     check_record_sizes(core, source).await?;
-    core.access.uses.note(ObjectId::of_copied_mount(&target.uuid));
+    core.access.uses.note_copied_mount(&target);
     let (source_namespace, target_namespace) = (source.namespace, target.namespace);
     let mark = MountTransfer { source_namespace, target_namespace, target: target.uuid, position: Vec::new() };
     txn.put_record(mark_key(&source.uuid), &mark);
@@ -105,6 +105,12 @@ pub(super) async fn continue_transfer(
             txn.put_record(key, &mark);
             core.state.commit(txn).await?;
             return Ok(Some(Duration::ZERO));
+        }
+        // The job that indexes old records may have passed the target before they arrived.
+        if !core.mounts.describe(&target).reference_indexes.is_empty()
+            && !ReferenceCursor::load(&mut txn).await?.is_complete
+        {
+            ReferenceCursor::default().store(&mut txn);
         }
         target.with_moving(false).store(&mut txn)?;
     }

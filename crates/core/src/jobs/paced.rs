@@ -6,7 +6,7 @@ use tokio::sync::watch;
 use crate::Core;
 use crate::jobs::{
     RoundResult, SHORT_PAUSE, aliases, is_namespace_pressed, log_failure, memberships, mount_recovery, mounts,
-    pause_after_step, prefix_revocation, tokens,
+    pause_after_step, prefix_revocation, references, tokens,
 };
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
@@ -27,11 +27,12 @@ pub(super) enum PacedJob {
     UpgradeMounts,
     MigrateAliases,
     IndexTokenPaths,
+    IndexReferences,
     StoreMembers,
 }
 
 impl PacedJob {
-    pub const ALL: [PacedJob; 13] = [
+    pub const ALL: [PacedJob; 14] = [
         PacedJob::ExpireTokens,
         PacedJob::FinishRevocations,
         PacedJob::FinishOrphaning,
@@ -44,6 +45,7 @@ impl PacedJob {
         PacedJob::UpgradeMounts,
         PacedJob::MigrateAliases,
         PacedJob::IndexTokenPaths,
+        PacedJob::IndexReferences,
         PacedJob::StoreMembers,
     ];
 
@@ -58,7 +60,7 @@ impl PacedJob {
             PacedJob::FinishRevocations => limits.children_page,
             PacedJob::TidyTokens => limits.tidy_page,
             PacedJob::RecoverMount | PacedJob::IndexTokenPaths => limits.scan_page,
-            PacedJob::MigrateAliases | PacedJob::StoreMembers => limits.tick_page,
+            PacedJob::MigrateAliases | PacedJob::IndexReferences | PacedJob::StoreMembers => limits.tick_page,
             PacedJob::DeleteMounts | PacedJob::PeriodicWork | PacedJob::UpgradeMounts => 1,
         }
     }
@@ -81,6 +83,7 @@ impl PacedJob {
             PacedJob::UpgradeMounts => scoped(mounts::upgrade_mounts(core, keys, term)),
             PacedJob::MigrateAliases => scoped(aliases::migrate_aliases(core, keys, term, page)),
             PacedJob::IndexTokenPaths => scoped(prefix_revocation::index_token_paths(core, keys, term, page)),
+            PacedJob::IndexReferences => scoped(references::index_references(core, keys, term, page)),
             PacedJob::StoreMembers => scoped(memberships::store_pending_members(core, keys, term, page)),
         }
     }

@@ -7,7 +7,6 @@ use crate::request::authorize::{AccessControl, Caller};
 use crate::request::deleted_users::has_lost_its_user;
 use crate::request::revocations::RevokedPrefixes;
 use crate::request::source_entities::SourceEntities;
-use crate::request::uses::ObjectId;
 use crate::request::wrap;
 use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::{Request, Result};
@@ -85,7 +84,8 @@ impl AccessControl {
     async fn note_ancestors(&self, unsealed: &UnsealedKeys, mut next: Option<Hash>) -> Result<()> {
         while let Some(hash) = next {
             let found = self.tokens.get(self.state.replicated(), &unsealed.keyring, &keys::token(&hash)).await?;
-            next = found.and_then(|found| found.record.parent).filter(|it| self.uses.note(ObjectId::of_token(it)));
+            next =
+                found.and_then(|found| found.record.parent).filter(|it| self.uses.note_token_on(it, self.uses.today()));
         }
         Ok(())
     }

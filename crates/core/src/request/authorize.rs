@@ -14,7 +14,7 @@ use crate::request::record_sizes::{measure_policy, measure_token};
 use crate::request::revocations::{self, RevokedPrefixesView};
 use crate::request::source::Source;
 use crate::request::source_entities::SourceEntities;
-use crate::request::uses::{ObjectId, UseLog};
+use crate::request::uses::UseLog;
 use crate::request::wrap;
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::route::{Field, OperationSpec, WrappingUse};
@@ -410,7 +410,7 @@ impl AccessControl {
             if let Some(found) = self.policy(unsealed, namespace, name).await? {
                 budget.spend(&found.record)?;
                 if found.record.is_first_use(today) {
-                    self.uses.note(ObjectId::of_policy(namespace, name));
+                    self.uses.note_policy(namespace, name);
                 }
                 revisions.push(found.revision);
                 policies.push(Arc::clone(&found.record.parsed));

@@ -28,6 +28,7 @@ pub(crate) mod login;
 pub(crate) mod memberships;
 pub(crate) mod metrics;
 pub(crate) mod namespaces;
+pub(crate) mod oidc_references;
 pub(crate) mod openapi_budget;
 pub(crate) mod operation_token;
 pub mod pipeline;

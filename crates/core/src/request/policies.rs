@@ -9,7 +9,9 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::{codec, schema};
 use holdfast_base::runtime::UnixTime;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_node::state::policies::{PolicyRecord, StoredPolicy, expiry_key, key, parse_expiry_key};
+use holdfast_node::state::policies::{
+    PolicyRecord, StoredPolicy, expiry_key, key, parse_expiry_key, update_references,
+};
 use holdfast_node::state::policy_history::{self, PolicyVersion};
 use holdfast_node::state::views::VersionedRecord;
 use holdfast_raft::barrier::BarrierTxn;
@@ -94,6 +96,7 @@ impl AccessControl {
             let stored: StoredPolicy = codec::decode(&key(name), &bytes)?;
             if let Some(end) = stored.expires.filter(|end| *end <= now) {
                 self.add_to_history(&mut txn, name, Some(&stored), PolicyVersion::new(None, end, None)).await?;
+                update_references(&mut txn, Some(&stored), None);
                 txn.delete(key(name));
             }
         }

@@ -145,6 +145,13 @@ impl QuotaRules {
         all
     }
 
+    /// Returns the storage key, the revision and the path of each quota.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = (&bytes::Bytes, u64, &str)> {
+        let rates = self.rules.iter().map(|(id, rule)| (id, &rule.path));
+        let counts = self.lease_counts.iter().map(|(id, rule)| (id, &rule.path));
+        rates.chain(counts).map(|(id, path)| (&id.key, id.revision, path.as_str()))
+    }
+
     /// Returns false if no rule can match this request.
     pub(crate) fn may_limit(&self, request: &Request) -> bool {
         !self.rules.is_empty() && !self.common.exempts(request.namespace(), &request.path)

@@ -4,18 +4,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::Core;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::source::Source;
 use holdfast_backend::logical::Operation;
-use holdfast_backend::token::{Entry, Hash};
+use holdfast_backend::token::{self, Entry, Hash, Role};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::sync::Mutex;
+use holdfast_kv::{kv1, kv2};
 use holdfast_node::lease::expiry_clock::ClusterTime;
+use holdfast_node::mounts::table::Mount;
+use holdfast_node::state::policies;
 use holdfast_raft::barrier::BarrierTxn;
 
 /// Size of the table by which most requests find without a lock that their object is noted.
@@ -23,6 +27,9 @@ const SLOTS: usize = 1 << 14;
 
 /// Number of notes that wait for their collection. Further ones are lost, which the reports learn.
 const PENDING_MAX: usize = 500_000;
+
+/// Limits the memory of the waiting notes.
+pub const KEY_BYTES_MAX: usize = 160;
 
 /// A day in UTC, counted from 1970.
 pub type Day = u32;
@@ -69,6 +76,14 @@ impl ObjectId {
     }
 }
 
+/// The last use of an object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Use {
+    pub day: Day,
+    /// The stored key of the object's record, cut to [`KEY_BYTES_MAX`]. It tells whether the object still exists.
+    pub key: Vec<u8>,
+}
+
 pub struct UseLog {
     time: Arc<ClusterTime>,
     /// Fingerprints of recent notes with their days.
@@ -78,7 +93,7 @@ pub struct UseLog {
 
 #[derive(Default)]
 struct Pending {
-    notes: BTreeMap<ObjectId, Day>,
+    notes: BTreeMap<ObjectId, Use>,
     has_lost_some: bool,
 }
 
@@ -91,18 +106,46 @@ impl UseLog {
         day_of(self.time.for_access())
     }
 
-    /// Returns false if the object was noted today already.
-    pub(crate) fn note(&self, object: ObjectId) -> bool {
-        self.note_on(object, self.today())
+    pub(crate) fn note_secret(&self, mount: &Mount, name: &str) {
+        self.note_in_mount(mount, if mount.is_versioned_kv() { kv2::METADATA } else { kv1::DATA }, name);
     }
 
-    fn note_on(&self, object: ObjectId, day: Day) -> bool {
+    fn note_in_mount(&self, mount: &Mount, folder: &str, name: &str) {
+        let key = || {
+            [&schema::mount_prefix(mount.namespace, &mount.uuid), folder.as_bytes(), name.as_bytes()].concat().into()
+        };
+        self.note_on(ObjectId::in_mount(&mount.uuid, name), self.today(), key);
+    }
+
+    pub(crate) fn note_copied_mount(&self, mount: &Mount) {
+        let key = || NamespaceId::new(mount.namespace).into_stored_key(mount.key());
+        self.note_on(ObjectId::of_copied_mount(&mount.uuid), self.today(), key);
+    }
+
+    pub(super) fn note_policy(&self, namespace: NamespaceId, name: &str) {
+        self.note_on(ObjectId::of_policy(namespace, name), self.today(), || {
+            namespace.into_stored_key(policies::key(name))
+        });
+    }
+
+    pub(crate) fn note_token_role(&self, namespace: NamespaceId, name: &str) {
+        let key = || namespace.into_stored_key(Role::key(name));
+        self.note_on(ObjectId::of_token_role(namespace, &name.to_lowercase()), self.today(), key);
+    }
+
+    /// Returns false if the token was noted on that day already.
+    pub(super) fn note_token_on(&self, hash: &Hash, day: Day) -> bool {
+        self.note_on(ObjectId::of_token(hash), day, || token::keys::token(hash))
+    }
+
+    fn note_on(&self, object: ObjectId, day: Day, key: impl FnOnce() -> Bytes) -> bool {
         let bits = u128::from_be_bytes(object.0);
         let (slot, fingerprint) = (&self.noted[(bits >> 64) as usize % SLOTS], bits as u64 ^ u64::from(day));
         if slot.load(Ordering::Relaxed) == fingerprint {
             return false;
         }
-        self.put_back([(object, day)]);
+        let key = key();
+        self.put_back([(object, Use { day, key: key[..key.len().min(KEY_BYTES_MAX)].to_vec() })]);
         slot.store(fingerprint, Ordering::Relaxed);
         true
     }
@@ -111,9 +154,9 @@ impl UseLog {
     pub(super) fn note_token(&self, hash: &Hash, entry: &Entry) -> bool {
         let today = self.today();
         if !entry.batch && day_of(entry.created) < today {
-            self.note_on(ObjectId::of_token(hash), today);
+            self.note_token_on(hash, today);
         }
-        entry.parent.is_some_and(|parent| self.note_on(ObjectId::of_token(&parent), today))
+        entry.parent.is_some_and(|parent| self.note_token_on(&parent, today))
     }
 
     /// A restore has taken back the stored uses, so each one is news again.
@@ -122,18 +165,19 @@ impl UseLog {
     }
 
     /// Removes at most `limit` notes. Also returns whether any were lost since the last call.
-    pub fn take(&self, limit: usize) -> (Vec<(ObjectId, Day)>, bool) {
+    pub fn take(&self, limit: usize) -> (Vec<(ObjectId, Use)>, bool) {
         let mut pending = self.pending.lock();
         let notes = std::iter::from_fn(|| pending.notes.pop_first()).take(limit).collect();
         (notes, std::mem::take(&mut pending.has_lost_some))
     }
 
-    pub fn put_back(&self, notes: impl IntoIterator<Item = (ObjectId, Day)>) {
+    pub fn put_back(&self, notes: impl IntoIterator<Item = (ObjectId, Use)>) {
         let mut pending = self.pending.lock();
-        for (object, day) in notes {
+        for (object, note) in notes {
             if pending.notes.len() < PENDING_MAX || pending.notes.contains_key(&object) {
-                let known = pending.notes.entry(object).or_default();
-                *known = day.max(*known);
+                if pending.notes.get(&object).is_none_or(|known| known.day < note.day) {
+                    pending.notes.insert(object, note);
+                }
             } else {
                 pending.has_lost_some = true;
             }
@@ -153,7 +197,7 @@ impl Core {
             let name = if mount.is_versioned_kv() { rest.strip_prefix("data/") } else { Some(rest.as_str()) };
             let counts = matches!(operation, Operation::Read | Operation::Create) || source.is_recovery();
             if let Some(name) = name.filter(|_| counts) {
-                self.access.uses.note(ObjectId::in_mount(&mount.uuid, name.trim_end_matches('/')));
+                self.access.uses.note_secret(mount, name.trim_end_matches('/'));
             }
             return;
         }
@@ -165,7 +209,7 @@ impl Core {
             let role = description.role_folders().find(|(folder, _)| key.starts_with(folder));
             // Tools read the settings of all roles all the time.
             if role.is_some_and(|(_, path)| *operation != Operation::Read || !rest.starts_with(path)) {
-                self.access.uses.note(ObjectId::in_mount(&mount.uuid, key));
+                self.access.uses.note_in_mount(mount, "", key);
             }
         }
     }

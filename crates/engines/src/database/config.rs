@@ -11,6 +11,7 @@ use super::{Question, mongodb, mysql, mysql_users, plugin, postgres_url, redis, 
 use crate::template::REPEATED_NAMES;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::plugin::PLUGINS_VERSION;
+use holdfast_backend::reference_index::ReferenceIndex;
 pub(super) use holdfast_backend::rotation::root_password::{RootPassword, root_password_key};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, deleted_settings, json, passwords};
 use holdfast_base::duration;
@@ -19,6 +20,13 @@ use holdfast_base::url::{is_local_host, split_port};
 
 /// Storage prefix of the connections.
 pub(super) const CONFIGS: &str = "config/";
+
+/// Finds the connections of a plugin.
+pub(super) const BY_PLUGIN: ReferenceIndex = ReferenceIndex {
+    records: CONFIGS,
+    entries: "plugin-uses/",
+    targets: |stored| Some(vec![json::decode::<Connection>(CONFIGS, stored).ok()?.kind]),
+};
 
 /// Settings that are stored and returned as sent. `disable_escaping` has no effect.
 const SHOWN_ONLY: &[&str] = &["max_open_connections", "max_idle_connections", LIFETIME, "disable_escaping"];
@@ -327,7 +335,7 @@ pub(super) async fn delete(mut call: Call<'_>, name: &str) -> Result<Response> {
         let login = load(call.txn, name).await?;
         deleted_settings::keep(&mut call, &connection_key(name), &login);
     }
-    call.txn.delete(&connection_key(name));
+    BY_PLUGIN.store(call.txn, name, None).await?;
     call.txn.delete(&root_password_key(name));
     call.kept.forget(name);
     Ok(Response::empty())
@@ -341,19 +349,13 @@ pub(super) async fn reset(call: Call<'_>, name: &str) -> Result<Response> {
 
 /// Closes the open sessions of all connections of a plugin.
 pub(super) async fn reload(call: Call<'_>, plugin: &str) -> Result<Response> {
-    let (mut reloaded, mut after) = (Vec::new(), String::new());
-    loop {
-        let names = call.txn.list(CONFIGS, &after, call.limits.list_page).await?;
-        let Some(last) = names.last().cloned() else { break };
-        for name in names {
-            let found: Option<Connection> = json::get(call.txn, &connection_key(&name)).await?;
-            if found.is_some_and(|connection| connection.kind == plugin) {
-                call.kept.forget(&name);
-                reloaded.push(name);
-            }
-        }
-        after = last;
-    }
+    let mut reloaded = Vec::new();
+    let add = |name, stored: &[u8]| {
+        reloaded.push(name);
+        json::decode::<Connection>(CONFIGS, stored).map(|_| true)
+    };
+    BY_PLUGIN.for_each(call.txn, plugin, add).await?;
+    reloaded.iter().for_each(|name| call.kept.forget(name));
     Ok(Response::data(json!({ "count": reloaded.len(), "connections": reloaded })))
 }
 
@@ -465,7 +467,7 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         opening.connection.other = details;
     }
     call.txn.delete(&deleted_settings::storage_key(&connection_key(name)));
-    json::put(call.txn, &connection_key(name), &opening.connection);
+    BY_PLUGIN.store(call.txn, name, Some(&json::encode(&opening.connection))).await?;
     json::put(call.txn, &root_password_key(name), &opening.root);
     let has_password = statements::redact_url(&opening.connection.url) != opening.connection.url;
     let ignores_version = !is_plugin && given_version.is_some_and(|version| !version.is_empty());

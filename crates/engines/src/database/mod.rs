@@ -78,7 +78,8 @@ impl Backend for Database {
                 ("static-passwords/", ObjectKind::RotatedPasswords, "static-creds/"),
                 ("static-roles/", ObjectKind::Roles, "static-roles/"),
             ],
-            unnamed_records: &["locks/", deleted_settings::FOLDER],
+            unnamed_records: &["locks/", deleted_settings::FOLDER, config::BY_PLUGIN.entries],
+            reference_indexes: &[config::BY_PLUGIN],
             database_plugins: &sessions::KIND_NAMES,
             importer: Some(&Database),
             migrated_objects: import::KINDS,
@@ -150,6 +151,11 @@ impl Leases for DatabaseUsers {
 
     fn revocation_setting(&self, secret: &LeasedUser) -> Option<String> {
         Some(config::connection_key(&secret.database))
+    }
+
+    fn uses_deleted_role(&self, secret: &LeasedUser, key: &str) -> bool {
+        let name = key.strip_prefix(&role::former_role_key(&secret.database, ""));
+        name.is_some_and(|name| secret.role.is_empty() || secret.role == name)
     }
 }
 

@@ -3,6 +3,7 @@
 //! transactions and their cache, and finds the entity of a login. It has no endpoints.
 
 pub mod alias;
+pub mod alias_search;
 pub mod barred;
 pub mod cache;
 pub mod lower_groups;

@@ -32,7 +32,7 @@ fn group_name_key(name: &str) -> Bytes {
 }
 
 /// Returns the index key of an alias, by mount and name.
-fn alias_key(kind: Kind, accessor: &str, name: &str) -> Bytes {
+pub(super) fn alias_key(kind: Kind, accessor: &str, name: &str) -> Bytes {
     schema::key(kind, format!("{accessor}\0{}", alias::normalize_alias_name(accessor, name)).as_bytes())
 }
 

@@ -177,6 +177,12 @@ pub async fn index_old_aliases(txn: &mut BarrierTxn, page: usize) -> Result<bool
     Ok(true)
 }
 
+/// Returns whether the index has all aliases of the transaction's namespace. Child namespaces are younger than the index.
+pub(super) async fn is_complete(txn: &mut BarrierTxn) -> Result<bool, BarrierError> {
+    let cursor = schema::key(Kind::EntityAlias, CURSOR);
+    Ok(!txn.namespace().is_root() || txn.get_untracked(&cursor).await?.is_some_and(|cursor| cursor.is_empty()))
+}
+
 /// Returns the prefix that the index keys of twins share; `None` if the mount cannot have twins.
 pub fn name_prefix(txn: &impl RecordWriter, kind: Kind, accessor: &str, name: &str) -> Option<Bytes> {
     let mount = mount_prefix(txn, kind, accessor)?;
@@ -189,7 +195,7 @@ pub(super) fn index_key(txn: &impl RecordWriter, kind: Kind, alias: &Alias, owne
     Some([&prefix[..], owner.as_bytes()].concat().into())
 }
 
-fn mount_prefix(txn: &impl RecordWriter, kind: Kind, accessor: &str) -> Option<Bytes> {
+pub(super) fn mount_prefix(txn: &impl RecordWriter, kind: Kind, accessor: &str) -> Option<Bytes> {
     let hashing = txn.name_hashing().filter(|_| alias::can_have_twins(accessor))?;
     let hash = Salt(hashing.salt).hash(&format!("twin\n{accessor}"));
     Some(schema::key(kind, &[b"~".as_slice(), &hash[..8]].concat()))
@@ -204,7 +210,7 @@ fn is_twin(other: &Alias, accessor: &str, name: &str) -> bool {
 }
 
 /// Returns the kind of the aliases, the id and the aliases of an entity or a group.
-fn decode_owner(key: &[u8], record: &[u8]) -> Result<(Kind, String, Vec<Alias>), BarrierError> {
+pub(super) fn decode_owner(key: &[u8], record: &[u8]) -> Result<(Kind, String, Vec<Alias>), BarrierError> {
     if key.first() == Some(&(Kind::Entity as u8)) {
         let entity: Entity = codec::decode(key, record)?;
         return Ok((Kind::EntityAlias, entity.id, entity.aliases));

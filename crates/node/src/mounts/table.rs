@@ -288,13 +288,22 @@ pub struct Router {
     /// OpenAPI documents for callers without a token: one with the paths of the mounts, one with generic paths. Each is
     /// built at its first request.
     pub documents: Mutex<[Option<Bytes>; 2]>,
+    /// The body of the list of mounts for callers without a token, if it is so large that they must share it.
+    pub public_list: OnceLock<Option<Bytes>>,
 }
 
 impl Router {
     pub fn new(table: Table<Mount>) -> Router {
         let (disabling, serving): (Vec<_>, Vec<_>) = table.values().cloned().partition(|found| found.record.disabling);
         let by_path = serving.into_iter().map(|found| (found.record.path.clone(), found)).collect();
-        Router { by_path, by_key: table, by_accessor: OnceLock::new(), disabling, documents: Mutex::default() }
+        Router {
+            by_path,
+            by_key: table,
+            by_accessor: OnceLock::new(),
+            disabling,
+            documents: Mutex::default(),
+            public_list: OnceLock::new(),
+        }
     }
 
     /// Returns the number of mounts, including those whose data is being deleted.

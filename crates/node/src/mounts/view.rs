@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::lease::{MountId, store};
 use crate::namespace::Namespace;
-use crate::state::SharedState;
+use crate::state::{SharedState, reference_cursor};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{MountTxn, passwords};
 use holdfast_base::records::codec;
@@ -50,6 +50,12 @@ impl<'a> MountView<'a> {
             tenant_ttl_max: None,
             alias_lookup: None,
         }
+    }
+
+    /// Returns a view of the records of the transaction's namespace that belong to no mount, for a
+    /// [`ReferenceIndex`](holdfast_backend::reference_index::ReferenceIndex). Each key begins with its kind.
+    pub fn of_namespace(txn: &'a mut BarrierTxn) -> MountView<'a> {
+        MountView { prefix: Vec::new(), ..MountView::new(txn, 0, &[0; 16]) }
     }
 
     /// Puts `folder` in front of all keys.
@@ -156,6 +162,23 @@ impl MountTxn for MountView<'_> {
             let keys = self.txn.raw_txn().state().keys(&from, &schema::prefix_end(&prefix), limit).await?;
             Ok(keys.iter().map(|key| String::from_utf8_lossy(&key[prefix.len()..]).into_owned()).collect())
         })
+    }
+
+    fn scan_checked<'a>(
+        &'a mut self,
+        prefix: &'a str,
+        after: &'a str,
+        limit: u32,
+    ) -> BoxFuture<'a, Result<Vec<String>>> {
+        let (prefix, from) = (self.key(prefix), self.key(&format!("{prefix}{after}\0")));
+        Box::pin(async move {
+            let keys = self.txn.scan_keys(&from, &schema::prefix_end(&prefix), limit).await?;
+            Ok(keys.iter().map(|key| String::from_utf8_lossy(&key[prefix.len()..]).into_owned()).collect())
+        })
+    }
+
+    fn has_complete_indexes(&mut self) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(reference_cursor::is_complete(self.txn))
     }
 
     fn put_ahead(&mut self, key: &str, value: &[u8]) {

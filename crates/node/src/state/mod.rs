@@ -9,6 +9,7 @@ mod keyring_check;
 pub mod policies;
 pub mod policy_history;
 pub mod reader;
+pub mod reference_cursor;
 pub mod settings;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

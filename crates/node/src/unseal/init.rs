@@ -15,6 +15,7 @@ use crate::seal::init::{AutoInitParams, encode_shares};
 use crate::seal::kms::RetryClass;
 use crate::seal::pgp::{PgpError, Recipient, Recipients};
 use crate::seal::{self, SealKey, ShareParams};
+use crate::state::reference_cursor::{self, ReferenceCursor};
 use crate::token_store;
 use crate::unseal::response_without_envelope;
 use holdfast_backend::logical::{Error, Request, Response, Result};
@@ -209,6 +210,9 @@ pub(crate) fn first_records(node: &Node, made: &seal::InitResult) -> (BarrierTxn
     token_store::create(&mut txn, &salt, &salt.hash(&root_token), &entry);
     if version.0 >= token_store::path_index::CLUSTER_VERSION {
         token_store::path_index::mark_complete(&mut txn);
+    }
+    if version.0 >= reference_cursor::CLUSTER_VERSION {
+        ReferenceCursor::complete().store(&mut txn);
     }
     (txn, root_token)
 }

@@ -4,12 +4,12 @@ use serde_json::json;
 
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
-use crate::api::identity::records::RecordCursor;
 use crate::api::identity::{alias_response, alias_to_json, optional_text, require_mount};
 use crate::request::login::AliasCreator;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::records::schema::Kind;
+use holdfast_node::identity::alias_search::AliasOwner;
 use holdfast_node::identity::resolve::unique_entity_name;
 use holdfast_node::identity::twins::{self, CaseRule};
 use holdfast_node::identity::{Alias, Entity, alias, barred, check_metadata, store};
@@ -138,17 +138,23 @@ pub(super) async fn delete_alias(_: &Core, context: &mut EndpointContext<'_>) ->
     Ok(Response::empty())
 }
 
-pub(super) async fn list_aliases(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let (mut entities, mut page) = (RecordCursor::new(core, context, Kind::Entity)?, ListPage::default());
-    while let Some(entity) = entities.next::<Entity>().await? {
-        for alias in &entity.aliases {
-            page.push(&alias.id, alias_to_json(core, context, alias, &entity.id).await?);
+pub(super) async fn list_aliases(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    owner: AliasOwner,
+) -> Result<Response> {
+    let (mut after, mut page) = (context.list_position.to_string(), ListPage::default());
+    loop {
+        let found = owner.page(&mut core.state.begin_in(context.unsealed, context.namespace()), &after).await?;
+        for (alias, canonical_id) in &found.aliases {
+            page.push(&alias.id, alias_to_json(core, context, alias, canonical_id).await?);
         }
-        if page.is_full() {
-            return page.continue_at(&entity.id);
+        match found.next {
+            Some(next) if page.is_full() => return page.continue_at(&next),
+            Some(next) => after = next,
+            None => return page.finish(false),
         }
     }
-    page.finish(false)
 }
 
 pub(super) async fn read_matching(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

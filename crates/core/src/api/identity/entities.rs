@@ -149,7 +149,11 @@ async fn entity_response(core: &Core, context: &mut EndpointContext<'_>, entity:
 async fn ancestors_of_groups(context: &mut EndpointContext<'_>, groups: &[String]) -> Result<Vec<String>> {
     let (mut seen, mut next) = (BTreeSet::new(), groups.to_vec());
     while let Some(id) = next.pop() {
-        let Some(group) = store::group(context.txn, &id).await? else { continue };
+        let Some(group) = store::group(context.txn, &id).await? else {
+            // A group may keep the id of a deleted parent.
+            seen.remove(&id);
+            continue;
+        };
         for parent in group.parents {
             if seen.len() < limits::GROUPS_OF_AN_ENTITY && seen.insert(parent.clone()) {
                 next.push(parent);

@@ -17,9 +17,16 @@ use holdfast_backend::fields::check_write_path;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::limits;
+use holdfast_base::records::codec;
 use holdfast_base::records::schema::Kind;
 use holdfast_node::identity::upper_members::UpperMembers;
 use holdfast_node::identity::{Alias, Group, check_metadata, store};
+
+/// Size of the parents and member groups that the deletion of a group rewrites, in bytes.
+const RELATED_BYTES_MAX: usize = 256 * 1024;
+
+/// Room in a commit for the keys of one such group.
+const RELATED_KEYS_BYTES: usize = 512;
 
 /// Returns the group that the request names.
 async fn requested_group(context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Option<Group>> {
@@ -165,8 +172,9 @@ async fn group_response(core: &Core, context: &mut EndpointContext<'_>, group: &
         None => json!({}),
     };
     let upper = UpperMembers::read(context.txn, &group.id).await?;
-    let (mut entities, mut groups) =
-        (Vec::from_iter(members::list(core, context, &group.id).await?), group.members.clone());
+    let mut entities = Vec::from_iter(members::list(core, context, &group.id).await?);
+    let mut groups = existing_groups(core, context, &group.members).await?;
+    let parents = existing_groups(core, context, &group.parents).await?;
     entities.extend(upper_members::present_ids(core, context, MemberKind::Entity, &upper.entities).await?);
     groups.extend(upper_members::present_ids(core, context, MemberKind::Group, &upper.groups).await?);
     let or_null = |list: &[String]| if list.is_empty() { Value::Null } else { json!(list) };
@@ -181,7 +189,7 @@ async fn group_response(core: &Core, context: &mut EndpointContext<'_>, group: &
         "modify_index": 1,
         "name": group.name,
         "namespace_id": context.authorized.namespace.public_id(),
-        "parent_group_ids": or_null(&group.parents),
+        "parent_group_ids": or_null(&parents),
         "policies": or_null(&group.policies),
         "type": if group.external { "external" } else { "internal" },
     });
@@ -194,21 +202,32 @@ async fn group_response(core: &Core, context: &mut EndpointContext<'_>, group: &
 
 pub(super) async fn delete_group(core: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
     check_write_path(context.param())?;
-    let Some(mut group) = requested_group(context, by).await? else { return Ok(Response::empty()) };
-    let old = group.clone();
-    set_member_groups(context, &mut group, BTreeSet::new()).await?;
-    members::remove_all(core, context, &old.id).await?;
-    let upper = UpperMembers::read(context.txn, &old.id).await?;
-    upper.remove(context.txn, &old.id);
-    for id in &old.parents {
-        if let Some(parent) = store::group(context.txn, id).await? {
-            let mut changed = parent.clone();
-            changed.members.retain(|member| *member != old.id);
-            store::change_group(context.txn, Some(&parent), Some(&changed));
+    let Some(group) = requested_group(context, by).await? else { return Ok(Response::empty()) };
+    // The related groups that do not fit into the commit keep the id. It gives them nothing, and readers leave it out.
+    let mut bytes_left = RELATED_BYTES_MAX.min(core.raft.entry_bytes_max() / 4);
+    for id in group.parents.iter().chain(&group.members) {
+        let related = store::group(context.txn, id).await?;
+        let size = RELATED_KEYS_BYTES + related.as_ref().map_or(0, |related| codec::encode(related).len());
+        let Some(left) = bytes_left.checked_sub(size) else { break };
+        bytes_left = left;
+        if let Some(related) = related {
+            let mut changed = related.clone();
+            changed.parents.retain(|parent| *parent != group.id);
+            changed.members.retain(|member| *member != group.id);
+            store::change_group(context.txn, Some(&related), Some(&changed));
         }
     }
-    store::change_group(context.txn, Some(&old), None);
+    members::remove_all(core, context, &group.id).await?;
+    let upper = UpperMembers::read(context.txn, &group.id).await?;
+    upper.remove(context.txn, &group.id);
+    store::change_group(context.txn, Some(&group), None);
     Ok(Response::empty())
+}
+
+/// Returns those of a group's parents or member groups that were not deleted.
+async fn existing_groups(core: &Core, context: &EndpointContext<'_>, ids: &[String]) -> Result<Vec<String>> {
+    let found = core.state.reader(context.namespace()).have_keys(ids.iter().map(|id| store::group_key(id))).await?;
+    Ok(ids.iter().zip(found).filter(|(_, exists)| *exists).map(|(id, _)| id.clone()).collect())
 }
 
 pub(super) async fn list_groups(core: &Core, context: &mut EndpointContext<'_>, by_name: bool) -> Result<Response> {
@@ -229,7 +248,7 @@ async fn group_summary(core: &Core, context: &EndpointContext<'_>, group: &Group
     let upper = UpperMembers::read(&mut core.state.begin_in(context.unsealed, context.namespace()), &group.id).await?;
     let upper = upper_members::present_ids(core, context, MemberKind::Entity, &upper.entities).await?;
     let count = members::list(core, context, &group.id).await?.len() + upper.len();
-    let parents = group.parents.len();
+    let parents = existing_groups(core, context, &group.parents).await?.len();
     let mut shown = json!({ "name": group.name, "num_member_entities": count, "num_parent_groups": parents });
     if let Some(alias) = &group.alias {
         let alias = alias_to_json(core, context, alias, &group.id).await?;
@@ -325,19 +344,6 @@ pub(super) async fn delete_group_alias(_: &Core, context: &mut EndpointContext<'
         store::change_group(context.txn, Some(&group), Some(&without));
     }
     Ok(Response::empty())
-}
-
-pub(super) async fn list_group_aliases(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let (mut groups, mut page) = (RecordCursor::new(core, context, Kind::Group)?, ListPage::default());
-    while let Some(group) = groups.next::<Group>().await? {
-        if let Some(alias) = &group.alias {
-            page.push(&alias.id, alias_to_json(core, context, alias, &group.id).await?);
-        }
-        if page.is_full() {
-            return page.continue_at(&group.id);
-        }
-    }
-    page.finish(false)
 }
 
 pub(super) async fn look_up_group(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

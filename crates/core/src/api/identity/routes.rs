@@ -5,6 +5,7 @@ use crate::api::identity::{LookupBy, aliases, entities, groups};
 use holdfast_backend::fields::KEYS;
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
+use holdfast_node::identity::alias_search::AliasOwner;
 
 const ID: Field = Field::new("id", FieldKind::Text, "Id of the entity, group or alias.").trimmed();
 const NAME: Field = Field::new("name", FieldKind::Text, "Name of the entity, group or alias.").main().ignores_case();
@@ -153,7 +154,7 @@ const ALIAS_IDS: Endpoint = Endpoint {
     path: "entity-alias/id",
     about: "All aliases of entities.",
     fields: &[],
-    verbs: &list_operations(serve!(aliases::list_aliases)),
+    verbs: &list_operations(serve!(aliases::list_aliases, value(AliasOwner::Entity))),
 };
 const ALIAS_BY_ID: Endpoint = Endpoint {
     path: "entity-alias/id/{id}",
@@ -319,7 +320,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "group-alias/id",
         about: "All aliases of groups.",
         fields: &[],
-        verbs: &[list_operations(serve!(groups::list_group_aliases))[0].daily("Group aliases")],
+        verbs: &[list_operations(serve!(aliases::list_aliases, value(AliasOwner::Group)))[0].daily("Group aliases")],
     },
     Endpoint {
         path: "group-alias/id/{id}",

@@ -11,12 +11,14 @@ use crate::request::restrictions::is_restricting;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::pattern::Pattern;
 use holdfast_backend::policy::{Capability, PathRule, Policy};
+use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_node::identity::Entity;
 use holdfast_node::mounts::table::MountClass;
+use holdfast_node::mounts::view::MountView;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_node::state::policies::StoredPolicy;
+use holdfast_node::state::policies::{self, StoredPolicy};
 
 const LIFTS_FROM_ABOVE: &str =
     "the change would lift the restriction of a policy in a namespace above: ask its administrator to make it";
@@ -29,8 +31,7 @@ impl ReferenceUpdate<'_, '_> {
             MountChange::Transfer(target, path) => (target, path.to_string()),
             MountChange::Upgrade => (source, format!("{}data/", mount.path)),
             MountChange::Disable if mount.class == MountClass::Auth => {
-                let has_accessor = |rule: &PathRule| is_restricting(rule) && rule.path.contains(&mount.accessor);
-                return Ok(warnings_or_failure(find_rules(core, unsealed, source.id(), &has_accessor).await));
+                return Ok(warnings_or_failure(self.find_rules_with_accessor().await));
             }
             MountChange::Disable => return Ok(Vec::new()),
         };
@@ -75,6 +76,22 @@ impl ReferenceUpdate<'_, '_> {
             warnings.extend(find_rules(core, unsealed, namespace, &is_stranded).await?);
         }
         Ok(warnings)
+    }
+
+    async fn find_rules_with_accessor(&self) -> Result<Vec<String>> {
+        let has_accessor = |rule: &PathRule| is_restricting(rule) && rule.path.contains(&self.mount.accessor);
+        // A concurrent write of a policy must not delay the request.
+        let mut reads = self.core.state.begin_in(self.context.unsealed, self.source.id());
+        let (mut warnings, mut searched) = (RankedWarnings::default(), 0);
+        let search = |name: String, stored: &[u8]| {
+            searched += 1;
+            warn_of_rules(&codec::decode(&policies::key(&name), stored)?, &has_accessor, &mut warnings);
+            Ok(searched < SEARCHED_RECORDS_MAX)
+        };
+        policies::REFERENCES
+            .for_each(&mut MountView::of_namespace(&mut reads), policies::ACCESSOR_START, search)
+            .await?;
+        Ok(warnings.into_list())
     }
 }
 
@@ -214,18 +231,22 @@ async fn find_rules(
     let mut policies = RecordCursor::in_namespace(core, unsealed, namespace, Kind::Policy, "")?;
     let mut warnings = RankedWarnings::default();
     for _ in 0..SEARCHED_RECORDS_MAX {
-        let Some(StoredPolicy { name, text, .. }) = policies.next().await? else { break };
-        let Ok(policy) = Policy::parse_stored(&name, &text) else { continue };
-        let rules = Vec::from_iter(policy.rules.iter().filter(|rule| is_stranded(rule)));
-        if let Some(rule) = rules.iter().min_by_key(|rule| !is_restricting(rule)) {
-            let (path, count) = (&rule.path, rules.len());
-            let warning = format!(
-                "The rules of the policy {name:?} do not follow the change: check \"{path:.200}\" (1 of {count})."
-            );
-            warnings.push(is_restricting(rule), warning);
-        }
+        let Some(policy) = policies.next().await? else { break };
+        warn_of_rules(&policy, is_stranded, &mut warnings);
     }
     Ok(warnings.into_list())
+}
+
+fn warn_of_rules(stored: &StoredPolicy, is_stranded: &dyn Fn(&PathRule) -> bool, warnings: &mut RankedWarnings) {
+    let name = &stored.name;
+    let Ok(policy) = Policy::parse_stored(name, &stored.text) else { return };
+    let rules = Vec::from_iter(policy.rules.iter().filter(|rule| is_stranded(rule)));
+    if let Some(rule) = rules.iter().min_by_key(|rule| !is_restricting(rule)) {
+        let (path, count) = (&rule.path, rules.len());
+        let warning =
+            format!("The rules of the policy {name:?} do not follow the change: check \"{path:.200}\" (1 of {count}).");
+        warnings.push(is_restricting(rule), warning);
+    }
 }
 
 /// Returns whether a rule may mean something else once the paths below `from` are below `to`. Any rule can be a

@@ -1,25 +1,25 @@
 //! The restrictions of an auth method's users. They stay behind when the method leaves its namespace, and they miss a
 //! method that replaces it, because that has another accessor.
 
+use std::collections::BTreeSet;
+
 use super::{MountChange, RankedWarnings, ReferenceUpdate, SEARCHED_RECORDS_MAX, WARNINGS_MAX};
-use crate::api::identity::records::RecordCursor;
 use crate::request::restrictions::Restriction;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::records::schema::Kind;
-use holdfast_node::identity::{Entity, Group};
+use holdfast_node::identity::alias_search::AliasOwner;
+use holdfast_node::identity::store;
 
 impl ReferenceUpdate<'_, '_> {
     pub(super) async fn check_entities(&mut self) -> Result<Vec<String>> {
         let (core, unsealed, source) = (self.core, self.context.unsealed, self.source.id());
-        let (mut entities, mut warnings) =
-            (RecordCursor::in_namespace(core, unsealed, source, Kind::Entity, "")?, RankedWarnings::default());
-        for _ in 0..self.records_max() {
-            let Some(entity) = entities.next::<Entity>().await? else { break };
+        let mut warnings = RankedWarnings::default();
+        for id in self.alias_owners(AliasOwner::Entity).await? {
+            // The request's transaction would keep all entities and their groups.
+            let reads = &mut core.state.begin_in(unsealed, source);
+            let entity = store::entity(reads, &id).await?.unwrap_or_default();
             if entity.alias_at(&self.mount.accessor).is_some() {
-                // The request's transaction would keep the groups of all entities.
-                let found =
-                    core.entity_restrictions(unsealed, &mut core.state.begin_in(unsealed, source), &entity).await?;
-                self.refuse_or_warn(&format!("entity {}", entity.id), found, &mut warnings).await?;
+                let found = core.entity_restrictions(unsealed, reads, &entity).await?;
+                self.refuse_or_warn(&format!("entity {id}"), found, &mut warnings).await?;
             }
         }
         Ok(warnings.into_list())
@@ -28,12 +28,12 @@ impl ReferenceUpdate<'_, '_> {
     /// An external group gets a member only at its login, so the entities do not show all its users.
     pub(super) async fn check_groups(&mut self) -> Result<Vec<String>> {
         let (core, unsealed, source) = (self.core, self.context.unsealed, self.source.id());
-        let (mut groups, mut warnings) =
-            (RecordCursor::in_namespace(core, unsealed, source, Kind::Group, "")?, RankedWarnings::default());
-        for _ in 0..self.records_max() {
-            let Some(Group { id, alias, .. }) = groups.next().await? else { break };
+        let mut warnings = RankedWarnings::default();
+        for id in self.alias_owners(AliasOwner::Group).await? {
+            let reads = &mut core.state.begin_in(unsealed, source);
+            let alias = store::group(reads, &id).await?.and_then(|group| group.alias);
             if alias.is_some_and(|alias| alias.mount_accessor == self.mount.accessor) {
-                let found = core.group_restrictions(unsealed, &mut core.state.begin_in(unsealed, source), &id).await?;
+                let found = core.group_restrictions(unsealed, reads, &id).await?;
                 self.refuse_or_warn(&format!("external group {id}"), found, &mut warnings).await?;
             }
         }
@@ -85,8 +85,10 @@ impl ReferenceUpdate<'_, '_> {
         self.core.is_mount_enforced(self.context.unsealed, &mut self.context.txn.enter(target.id()), self.mount).await
     }
 
-    fn records_max(&self) -> usize {
-        if matches!(self.change, MountChange::Disable) { SEARCHED_RECORDS_MAX } else { usize::MAX }
+    async fn alias_owners(&self, owner: AliasOwner) -> Result<BTreeSet<String>> {
+        let limit = if matches!(self.change, MountChange::Disable) { SEARCHED_RECORDS_MAX } else { usize::MAX };
+        let mut reads = self.core.state.begin_in(self.context.unsealed, self.source.id());
+        Ok(owner.at_mount(&mut reads, &self.mount.accessor, limit).await?)
     }
 }
 

@@ -20,7 +20,9 @@ use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::telemetry::Metric;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_node::state::policies::{PolicyDefaults, PolicyRecord, StoredPolicy, expiry_key_in, key};
+use holdfast_node::state::policies::{
+    PolicyDefaults, PolicyRecord, StoredPolicy, expiry_key_in, key, update_references,
+};
 use holdfast_node::state::policy_history::PolicyVersion;
 use holdfast_node::state::views::VersionedRecord;
 use holdfast_raft::barrier::BarrierTxn;
@@ -355,6 +357,7 @@ async fn delete_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result
         update_expiry_index(txn, &name, found.record.stored.expires, None);
         let deletion = PolicyVersion::new(None, now, Some(&authorized.caller()?.entry));
         core.access.add_to_history(txn, &name, Some(&found.record.stored), deletion).await?;
+        update_references(txn, Some(&found.record.stored), None);
         txn.delete(key(&name));
     }
     Ok(Response::empty())
@@ -410,6 +413,7 @@ async fn store_policy(
     let key = key(&policy.name);
     txn.expect_revision(&key, found.map_or(0, |found| found.revision));
     txn.put_record(key, &policy);
+    update_references(txn, found.map(|found| &found.record.stored), Some(&policy));
     let version = PolicyVersion::new(Some(&policy), policy.modified, Some(author));
     core.access.add_to_history(txn, &policy.name, found.map(|found| &found.record.stored), version).await
 }

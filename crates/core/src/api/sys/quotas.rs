@@ -37,7 +37,7 @@ const ROLE: Field =
 const INHERITABLE: Field = Field::new(
     "inheritable",
     FieldKind::Flag,
-    "Whether a rule for a namespace also applies below it. A rule without a path always does.",
+    "Whether a rule for a namespace also applies below it; by default it does. A rule without a path always does.",
 );
 const NAMESPACE: Field = Field::unsupported("namespace", "put the namespace at the beginning of `path`");
 const GROUP: Field = Field::new("group_by", FieldKind::Text, "Always `ip`: the requests of each address are counted.");
@@ -187,18 +187,14 @@ async fn delete_rule(_: &Core, context: &mut EndpointContext<'_>, folder: &'stat
 }
 
 /// Deletes the rules for a namespace and its mounts, so that a later namespace of this name does not get them.
-pub(super) async fn delete_of_namespace(_: &Core, context: &mut EndpointContext<'_>, path: &str) -> Result<()> {
+pub(super) async fn delete_of_namespace(core: &Core, context: &mut EndpointContext<'_>, path: &str) -> Result<()> {
+    let all = core.limits.quota_rules(context.unsealed).await?;
+    let is_within = |limited: &str| limited.starts_with(path) || Some(limited) == path.strip_suffix('/');
     for folder in [RULES, lease_counts::RULES] {
-        let from = settings::key(folder);
-        for (key, _, stored) in context.txn.scan(&from, &schema::prefix_end(&from), RULES_MAX).await? {
-            let limited = match folder == RULES {
-                true => codec::decode::<RateLimit>(&key, &stored)?.path,
-                false => codec::decode::<LeaseCountQuota>(&key, &stored)?.path,
-            };
-            if format!("{limited}/").starts_with(path) {
-                context.txn.delete(key);
-            }
-        }
+        let prefix = settings::key(folder);
+        let own = || all.paths().filter(|(key, ..)| key.starts_with(&prefix));
+        context.txn.expect_all(&prefix, RULES_MAX, own().map(|(_, revision, _)| revision));
+        own().filter(|(.., limited)| is_within(limited)).for_each(|(key, ..)| context.txn.delete(key.clone()));
     }
     Ok(())
 }
@@ -281,28 +277,26 @@ async fn write_rate_limit(core: &Core, context: &mut EndpointContext<'_>) -> Res
     if found.is_none() && load_rule_names(context.txn, RULES).await?.len() >= RULES_MAX as usize {
         return Err(Error::invalid(format!("there are already {RULES_MAX} rate limits, which is the maximum")));
     }
-    let is_new = found.is_none();
+    let before = found.as_ref().map(|rule| rule.path.clone());
     let fresh =
         || RateLimit { name: context.param().to_string(), interval: Duration::from_secs(1), ..RateLimit::default() };
     let mut rule = found.unwrap_or_else(fresh);
     update_rate_limit(&mut rule, context.request)?;
-    if is_new && context.request.flag("inheritable")?.is_none() {
-        rule.inheritable = rule.path.is_empty();
-    }
-    let response = check_scope(core, context, &rule.path, &rule.role, rule.inheritable).await?;
+    let is_namespace = check_scope(core, context, &rule.path, &rule.role).await?;
+    let default = rule.inheritable || is_namespace && has_moved(before.as_deref(), &rule.path);
+    rule.inheritable = context.request.flag(INHERITABLE.name)?.unwrap_or(default);
     context.txn.put_record(rule_key(&rule.name), &rule);
-    Ok(response)
+    Ok(Response::empty())
 }
 
-/// Checks that requests to the path and logins with the role are possible. Returns the response to the write, which warns
-/// if a team can avoid the quota and the client has not chosen that.
-async fn check_scope(
-    core: &Core,
-    context: &mut EndpointContext<'_>,
-    path: &str,
-    role: &str,
-    is_inheritable: bool,
-) -> Result<Response> {
+/// Returns whether a rule is new, or has got another path. It then loses an earlier `inheritable=false`.
+fn has_moved(before: Option<&str>, path: &str) -> bool {
+    before.is_none_or(|before| before.trim_end_matches('/') != path.trim_end_matches('/'))
+}
+
+/// Checks that requests to the path and logins with the role are possible. Returns whether the path is a whole namespace,
+/// whose administrator could avoid the rule by a child.
+async fn check_scope(core: &Core, context: &mut EndpointContext<'_>, path: &str, role: &str) -> Result<bool> {
     let folder = format!("{}/", path.trim_end_matches('/'));
     let (namespace, _) =
         core.mounts.namespaces.descend(context.unsealed, &context.authorized.namespace, &folder).await?;
@@ -323,12 +317,7 @@ async fn check_scope(
     if !role.is_empty() && !has_roles {
         return Err(Error::field("role", "the path must be the mount of an auth method whose logins have roles"));
     }
-    let is_chosen = is_inheritable || context.request.flag(INHERITABLE.name)?.is_some();
-    if namespace.is_root() || !inner.is_empty() || is_chosen {
-        return Ok(Response::empty());
-    }
-    let path = namespace.path();
-    Ok(Response::empty().warn(format!("The quota does not count the namespaces below {path}: set inheritable=true.")))
+    Ok(inner.is_empty())
 }
 
 async fn read_lease_count(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -351,25 +340,24 @@ async fn write_lease_count(core: &Core, context: &mut EndpointContext<'_>) -> Re
     if found.is_none() && load_rule_names(context.txn, lease_counts::RULES).await?.len() >= RULES_MAX as usize {
         return Err(Error::invalid(format!("there are already {RULES_MAX} lease counts, which is the maximum")));
     }
-    let (request, is_new) = (context.request, found.is_none());
+    let (request, before) = (context.request, found.as_ref().map(|rule| rule.path.clone()));
     let mut rule =
         found.unwrap_or_else(|| LeaseCountQuota { name: context.param().to_string(), ..LeaseCountQuota::default() });
     if let Some(path) = request.text("path")? {
         rule.path = path.trim_start_matches('/').to_string();
     }
     rule.role = request.text("role")?.unwrap_or(rule.role);
-    if let Some(flag) = request.flag("inheritable")?.or(is_new.then_some(rule.path.is_empty())) {
-        rule.inheritable = flag;
-    }
     if let Some(most) = request.integer("max_leases")? {
         rule.max_leases = u64::try_from(most).unwrap_or(0);
     }
     if rule.max_leases == 0 {
         return Err(Error::invalid("'max_leases' is invalid: it has to be greater than zero"));
     }
-    let response = check_scope(core, context, &rule.path, &rule.role, rule.inheritable).await?;
+    let is_namespace = check_scope(core, context, &rule.path, &rule.role).await?;
+    let default = rule.inheritable || is_namespace && has_moved(before.as_deref(), &rule.path);
+    rule.inheritable = request.flag(INHERITABLE.name)?.unwrap_or(default);
     settings::put(context.txn, &key, &rule);
-    Ok(response)
+    Ok(Response::empty())
 }
 
 fn requested_name(context: &EndpointContext<'_>) -> String {
@@ -407,6 +395,5 @@ fn update_rate_limit(rule: &mut RateLimit, request: &Request) -> Result<()> {
     if let Some(role) = request.text("role")? {
         rule.role = role;
     }
-    rule.inheritable = request.flag("inheritable")?.unwrap_or(rule.inheritable);
     Ok(())
 }

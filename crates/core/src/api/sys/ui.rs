@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
 use crate::Core;
@@ -11,9 +12,13 @@ use crate::api::sys::mounts::show_mounts;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::record_sizes::charge_shown_mount;
 use holdfast_backend::logical::route::{Field, FieldKind};
-use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_backend::logical::{Error, RawBody, Request, Response, Result, envelope};
 use holdfast_base::records::schema;
 use holdfast_node::mounts::table::{Mount, MountClass, Router, TuneValue, uuid_text};
+
+const CLASSES: [(&str, MountClass); 2] = [("auth", MountClass::Auth), ("secret", MountClass::Secret)];
+
+const UNSHARED_LIST_BYTES_MAX: usize = 16 * 1024;
 
 const TABLES: &[Field] = &[
     Field::new("auth", FieldKind::Any, "Mounts of auth methods by path."),
@@ -124,16 +129,43 @@ async fn list_public_mounts(core: &Core, request: &Request) -> Result<Response> 
     let unsealed = core.node.require_unsealed_active().await?;
     let namespace = core.unlocked_namespace(&unsealed, request).await?;
     let router = core.mounts.table_of(&unsealed, namespace.id()).await?;
+    // The memory limit of its tenant covers the list of a child.
+    if namespace.id().is_root()
+        && let Some(body) = router.public_list.get_or_init(|| large_public_list(&router))
+    {
+        let raw = RawBody { content_type: "application/json", body: body.clone(), status: 200 };
+        return Ok(Response { raw: Some(raw), ..Response::default() });
+    }
     visible_mounts(&router, None).await
+}
+
+/// Returns the body that all requests without a token share, so that their number cannot fill the memory. It has no request
+/// id, so a small list is left to each request.
+fn large_public_list(router: &Router) -> Option<Bytes> {
+    let table = |class| {
+        let mounts = visible_of_class(router, class, None);
+        Map::from_iter(mounts.map(|mount| (mount.api_path().to_string(), mount.to_public_json())))
+    };
+    let tables = CLASSES.into_iter().map(|(name, class)| (name.to_string(), table(class).into())).collect();
+    let body = envelope::render(&Response { data: Some(tables), ..Response::default() }, "");
+    (body.len() > UNSHARED_LIST_BYTES_MAX).then(|| body.into())
+}
+
+fn visible_of_class<'a>(
+    router: &'a Router,
+    class: MountClass,
+    authorized: Option<&AuthorizedRequest>,
+) -> impl Iterator<Item = &'a Mount> {
+    router.all(class).map(|found| &*found.record).filter(move |mount| is_visible(mount, authorized))
 }
 
 /// Returns the mounts that the caller may use, and those with `listing_visibility` set to `unauth`.
 async fn visible_mounts(router: &Router, authorized: Option<&AuthorizedRequest>) -> Result<Response> {
     let show = if authorized.is_some() { Mount::to_json } else { Mount::to_public_json };
     let mut tables = Map::new();
-    for (name, class) in [("auth", MountClass::Auth), ("secret", MountClass::Secret)] {
-        let mounts = router.all(class).map(|found| &*found.record).filter(|mount| is_visible(mount, authorized));
-        tables.insert(name.into(), show_mounts(mounts.collect(), show).await?.into());
+    for (name, class) in CLASSES {
+        let mounts = visible_of_class(router, class, authorized).collect();
+        tables.insert(name.into(), show_mounts(mounts, show).await?.into());
     }
     Ok(Response { data: Some(tables), ..Response::default() })
 }

@@ -11,7 +11,7 @@ use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve,
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::no_effect;
-use holdfast_base::records::codec::Record;
+use holdfast_base::records::codec::{self, Record};
 use holdfast_node::state::settings;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -47,8 +47,9 @@ pub(super) static ENDPOINTS: &[Endpoint] =
 
 pub const UI_HEADERS: &str = "ui-headers";
 
-/// Maximum number of headers. All headers are in one record.
+/// Maximum number of headers, and their maximum size together in bytes. All headers are in one record.
 const UI_HEADERS_MAX: usize = 100;
+const UI_HEADERS_BYTES_MAX: usize = 64 * 1024;
 
 /// Original name and values of each header, by its lower-case name.
 #[derive(Default, Serialize, Deserialize)]
@@ -99,7 +100,11 @@ async fn write_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Res
     if all.len() > UI_HEADERS_MAX {
         return Err(Error::invalid(format!("there are already {UI_HEADERS_MAX} headers, which is the maximum")));
     }
-    settings::put(context.txn, UI_HEADERS, &UiHeaders(all));
+    let all = UiHeaders(all);
+    if codec::encode(&all).len() > UI_HEADERS_BYTES_MAX {
+        return Err(Error::invalid(format!("all headers together may have at most {UI_HEADERS_BYTES_MAX} bytes")));
+    }
+    settings::put(context.txn, UI_HEADERS, &all);
     Ok(match key.as_str() {
         "content-security-policy" => Response::empty()
             .warn("overriding default Content-Security-Policy which is secure by default, proceed with caution"),
@@ -118,6 +123,6 @@ mod tests {
     #[test]
     fn golden_bytes() {
         let headers = UiHeaders([("x-a".into(), ("X-A".into(), vec!["v".into()]))].into());
-        holdfast_base::records::codec::assert_stored_as(&headers, "010103782d6103582d41010176");
+        codec::assert_stored_as(&headers, "010103782d6103582d41010176");
     }
 }

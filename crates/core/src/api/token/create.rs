@@ -11,7 +11,6 @@ use crate::api::token::roles::find_role;
 use crate::request::issued_token;
 use crate::request::lease_counts::LeaseRequest;
 use crate::request::source_entities::SourceEntities;
-use crate::request::uses::ObjectId;
 use holdfast_backend::Alias;
 use holdfast_backend::policy::name;
 use holdfast_backend::token::role::TokenType;
@@ -92,7 +91,7 @@ pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orpha
         entry.creator = creator.to_string();
     }
     if let Some(name) = role_name {
-        core.access.uses.note(ObjectId::of_token_role(context.namespace(), &name.to_lowercase()));
+        core.access.uses.note_token_role(context.namespace(), name);
     }
     let mut sources = SourceEntities::of_new_token(context.authorized.caller()?, context.namespace());
     if entry.batch && entry.parent.is_none() {

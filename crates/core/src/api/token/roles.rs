@@ -5,7 +5,6 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::request::uses::ObjectId;
 use holdfast_backend::policy::name::{normalize_for_token, normalize_list};
 use holdfast_backend::token::Role;
 use holdfast_backend::token::cidr::Cidr;
@@ -43,7 +42,7 @@ pub(super) async fn delete_role(_: &Core, context: &mut EndpointContext<'_>) -> 
 
 /// Creates a role, or changes its given fields.
 pub(super) async fn write_role(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    core.access.uses.note(ObjectId::of_token_role(context.namespace(), &context.param().to_lowercase()));
+    core.access.uses.note_token_role(context.namespace(), context.param());
     let name = context.param().to_string();
     let mut role = find_role(context, &name).await?.unwrap_or_default();
     let mut warnings = apply_fields(&mut role, context.request)?;

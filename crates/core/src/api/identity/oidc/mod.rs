@@ -11,6 +11,7 @@ mod tokens;
 
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -18,7 +19,9 @@ use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::oidc::keys::{find_key, public_keys};
 use crate::api::identity::optional_text;
+use crate::request::oidc_references;
 use holdfast_backend::logical::{Error, Operation, Response, Result};
+use holdfast_backend::reference_index::ReferenceIndex;
 use holdfast_backend::{MountTxn, json};
 use holdfast_base::url::UrlParts;
 use holdfast_node::mounts::table::Mount;
@@ -31,7 +34,7 @@ pub(super) use provider::ENDPOINTS as PROVIDER_ENDPOINTS;
 pub(super) use routes::ENDPOINTS;
 
 const CONFIG: &str = "oidc/config";
-const ROLES: &str = "oidc/role/";
+const ROLES: &str = oidc_references::ROLES.records;
 
 /// Objects that exist without a record.
 const BUILT_IN: [&str; 3] = ["oidc/key/default", "oidc/provider/default", "oidc/assignment/allow_all"];
@@ -39,6 +42,9 @@ const BUILT_IN: [&str; 3] = ["oidc/key/default", "oidc/provider/default", "oidc/
 /// An issuer speaks only for its own entities. Names repeat between namespaces, and a tenant's templates and clients must
 /// not get the metadata of an entity from above.
 const FOREIGN_ENTITY: &str = "the token's entity is of another namespace: log in at the issuer's namespace";
+
+/// An error names at most this many objects that use another.
+const NAMED_USERS_MAX: usize = 5;
 
 /// Default TTL of tokens and of keys.
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -73,15 +79,47 @@ pub(crate) async fn list_in_read_set(context: &mut EndpointContext<'_>, folder: 
     }
 }
 
+/// Stores an object that uses others under the name in the path.
+async fn write_indexed(
+    context: &mut EndpointContext<'_>,
+    index: &ReferenceIndex,
+    object: &(impl Serialize + Sync),
+) -> Result<()> {
+    let name = context.param();
+    index.store(&mut context.mount_view(), name, Some(&json::encode(object))).await
+}
+
+async fn delete_indexed(context: &mut EndpointContext<'_>, index: &ReferenceIndex) -> Result<Response> {
+    let name = context.param();
+    index.store(&mut context.mount_view(), name, None).await.map(|()| Response::empty())
+}
+
+/// Returns the first names of the `chosen` objects of an index that use the object in the path, for an error. `kind` is the
+/// start of its target.
+async fn select_users<T: DeserializeOwned>(
+    context: &mut EndpointContext<'_>,
+    index: &ReferenceIndex,
+    kind: &str,
+    chosen: impl Fn(T) -> bool + Sync,
+) -> Result<Vec<String>> {
+    let (target, mut users) = (format!("{kind}{}", context.param()), Vec::new());
+    let select = |name: String, stored: &[u8]| {
+        if chosen(json::decode(index.records, stored)?) {
+            users.push(if users.len() < NAMED_USERS_MAX { name } else { "and others".into() });
+        }
+        Ok(users.len() <= NAMED_USERS_MAX)
+    };
+    index.for_each(&mut context.mount_view(), &target, select).await?;
+    Ok(users)
+}
+
 pub(crate) async fn read_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let config: Config = json::get(&mut context.mount_view(), CONFIG).await?.unwrap_or_default();
     Ok(Response::data(json!({ "issuer": config.issuer })))
 }
 
 pub(crate) async fn delete_role(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let place = format!("{ROLES}{}", context.param());
-    context.mount_view().delete(&place);
-    Ok(Response::empty())
+    delete_indexed(context, &oidc_references::ROLES).await
 }
 
 pub(crate) async fn read_discovery(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -162,8 +200,7 @@ pub(crate) async fn write_role(core: &Core, context: &mut EndpointContext<'_>) -
             "a role's token ttl cannot be longer than the verification_ttl of the key it references",
         ));
     }
-    let place = format!("{ROLES}{}", context.param());
-    json::put(&mut context.mount_view(), &place, &role);
+    write_indexed(context, &oidc_references::ROLES, &role).await?;
     Ok(Response::empty())
 }
 

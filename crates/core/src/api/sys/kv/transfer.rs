@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 use super::{KvPath, TreeWalk, page_limit};
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
-use crate::request::uses::ObjectId;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::policy::Acl;
 use holdfast_backend::policy::path::MAX_PATH_BYTES;
@@ -188,7 +187,7 @@ impl Options<'_> {
         let transfer = self.transfer(source, destination);
         transfer.write_destination(&mut destination.view(context.txn), secret);
         for secret in [source, destination] {
-            core.access.uses.note(ObjectId::in_mount(&secret.mount.uuid, &secret.name));
+            core.access.uses.note_secret(&secret.mount, &secret.name);
         }
         plant!("move-in-two-commits", {
             core.state

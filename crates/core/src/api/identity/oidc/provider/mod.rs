@@ -17,8 +17,11 @@ use serde_json::{Value, json};
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::oidc::keys::{find_key, load_key_or_default};
-use crate::api::identity::oidc::{DAY, list_in_read_set, parse_issuer, template, url_path};
+use crate::api::identity::oidc::{
+    DAY, delete_indexed, list_in_read_set, parse_issuer, select_users, template, url_path, write_indexed,
+};
 use crate::api::identity::optional_text;
+use crate::request::oidc_references::{self, ASSIGNMENT, KEY, SCOPE};
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{MountTxn, json as record};
@@ -27,8 +30,8 @@ use holdfast_node::unseal::response_without_envelope;
 
 pub(crate) use routes::ENDPOINTS;
 
-const PROVIDERS: &str = "oidc/provider/";
-const CLIENTS: &str = "oidc/client/";
+const PROVIDERS: &str = oidc_references::PROVIDERS.records;
+const CLIENTS: &str = oidc_references::CLIENTS.records;
 /// Index from client ids to client names.
 const CLIENT_IDS: &str = "oidc/client-id/";
 const ASSIGNMENTS: &str = "oidc/assignment/";
@@ -108,7 +111,7 @@ pub(super) async fn read_provider(core: &Core, context: &mut EndpointContext<'_>
 pub(super) async fn delete_provider(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     match context.param() {
         DEFAULT => Err(Error::invalid("the provider \"default\" cannot be deleted")),
-        _ => Ok(delete_record(context, PROVIDERS)),
+        _ => delete_indexed(context, &oidc_references::PROVIDERS).await,
     }
 }
 
@@ -140,7 +143,7 @@ pub(super) async fn delete_client(_: &Core, context: &mut EndpointContext<'_>) -
     if let Some(client) = read_record::<Client>(context, CLIENTS, context.param()).await? {
         context.mount_view().delete(&format!("{CLIENT_IDS}{}", client.id));
     }
-    Ok(delete_record(context, CLIENTS))
+    delete_indexed(context, &oidc_references::CLIENTS).await
 }
 
 pub(super) async fn list_assignments(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -157,10 +160,8 @@ pub(super) async fn read_assignment(_: &Core, context: &mut EndpointContext<'_>)
 
 pub(super) async fn delete_assignment(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     check_not_builtin(context)?;
-    let assignment = context.param().to_string();
-    let users =
-        select_from_clients(context, |name, client| client.assignments.contains(&assignment).then_some(name)).await?;
-    check_unused("assignment", &assignment, "clients", users)?;
+    let users = select_users(context, &oidc_references::CLIENTS, ASSIGNMENT, |_: Client| true).await?;
+    check_unused("assignment", context.param(), "clients", users)?;
     Ok(delete_record(context, ASSIGNMENTS))
 }
 
@@ -211,18 +212,6 @@ async fn find_assignment(context: &mut EndpointContext<'_>, name: &str) -> Resul
     }
 }
 
-/// Returns the texts that `select` takes from the clients and their names. Only one client is decoded at a time.
-async fn select_from_clients(
-    context: &mut EndpointContext<'_>,
-    select: impl Fn(String, Client) -> Option<String>,
-) -> Result<BTreeSet<String>> {
-    let mut selected = BTreeSet::new();
-    for name in list_in_read_set(context, CLIENTS).await? {
-        selected.extend(read_record(context, CLIENTS, &name).await?.and_then(|client| select(name, client)));
-    }
-    Ok(selected)
-}
-
 /// Returns the client with this id.
 async fn client_by_id(context: &mut EndpointContext<'_>, id: &str) -> Result<Option<Client>> {
     match read_record::<String>(context, CLIENT_IDS, id).await? {
@@ -234,15 +223,13 @@ async fn client_by_id(context: &mut EndpointContext<'_>, id: &str) -> Result<Opt
 
 /// Refuses to delete a key that signs the tokens of a client.
 pub(super) async fn check_key_unused(context: &mut EndpointContext<'_>) -> Result<()> {
-    let key = context.param();
-    let users = select_from_clients(context, |name, client| (client.key == key).then_some(name)).await?;
-    check_unused("key", key, "clients", users)
+    let users = select_users(context, &oidc_references::CLIENTS, KEY, |_: Client| true).await?;
+    check_unused("key", context.param(), "clients", users)
 }
 
 /// Returns the clients of the request's key whose tokens live longer than `ttl`.
-pub(super) async fn clients_of_key(context: &mut EndpointContext<'_>, ttl: Duration) -> Result<BTreeSet<String>> {
-    let key = context.param();
-    select_from_clients(context, |name, client| (client.key == key && client.id_token_ttl > ttl).then_some(name)).await
+pub(super) async fn clients_of_key(context: &mut EndpointContext<'_>, ttl: Duration) -> Result<Vec<String>> {
+    select_users(context, &oidc_references::CLIENTS, KEY, |client: Client| client.id_token_ttl > ttl).await
 }
 
 /// Returns the scheme and host at which applications reach the server.
@@ -299,7 +286,7 @@ pub(super) async fn write_provider(_: &Core, context: &mut EndpointContext<'_>) 
         let scope = scope.ok_or_else(|| Error::invalid(format!("scope {name:?} does not exist")))?;
         twice.extend(template::claim_names(&scope.template)?.into_iter().filter(|claim| !seen.insert(claim.clone())));
     }
-    write_record(context, PROVIDERS, &provider);
+    write_indexed(context, &oidc_references::PROVIDERS, &provider).await?;
     Ok(match twice.is_empty() {
         true => Response::empty(),
         false => {
@@ -356,7 +343,7 @@ pub(super) async fn write_client(core: &Core, context: &mut EndpointContext<'_>)
     }
     let (place, name) = (format!("{CLIENT_IDS}{}", client.id), context.param());
     record::put(&mut context.mount_view(), &place, &name);
-    write_record(context, CLIENTS, &client);
+    write_indexed(context, &oidc_references::CLIENTS, &client).await?;
     Ok(Response::empty())
 }
 
@@ -383,13 +370,7 @@ pub(super) async fn write_scope(_: &Core, context: &mut EndpointContext<'_>) -> 
 }
 
 pub(super) async fn delete_scope(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let mut users = Vec::new();
-    for name in list_in_read_set(context, PROVIDERS).await? {
-        let provider = find_provider(context, &name).await?;
-        if provider.is_some_and(|provider| provider.scopes_supported.iter().any(|own| own == context.param())) {
-            users.push(name);
-        }
-    }
+    let users = select_users(context, &oidc_references::PROVIDERS, SCOPE, |_: Provider| true).await?;
     check_unused("scope", context.param(), "providers", users)?;
     Ok(delete_record(context, SCOPES))
 }
@@ -426,7 +407,15 @@ pub(super) async fn read_provider_discovery(core: &Core, context: &mut EndpointC
 /// Returns the public keys of all clients that may use the provider.
 pub(super) async fn read_provider_keys(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let provider = find_provider(context, context.param()).await?.ok_or(Error::Absent)?;
-    let names = select_from_clients(context, |_, client| provider.allows(&client.id).then_some(client.key)).await?;
+    let mut names = BTreeSet::new();
+    if provider.allows("*") {
+        let targets = oidc_references::CLIENTS.targets_in_use(&mut context.mount_view(), KEY).await?;
+        names.extend(targets.iter().map(|target| target[KEY.len()..].to_string()));
+    } else {
+        for id in &provider.allowed_client_ids {
+            names.extend(client_by_id(context, id).await?.map(|client| client.key));
+        }
+    }
     let mut keys: Vec<Value> = Vec::new();
     for name in names {
         if let Some(key) = find_key(context, &name).await? {
