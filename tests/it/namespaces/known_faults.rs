@@ -13,7 +13,7 @@ use holdfast_node::state::SharedState;
 use serde_json::json;
 
 use super::groups::{create_group, log_in};
-use super::tree::{Tree, text};
+use super::tree::{ALL, Tree, text};
 use crate::support::{LocalNode, wait_until};
 
 /// Mounts `ssh/` in a namespace, and returns the id of a lease there.
@@ -491,4 +491,20 @@ async fn a_reset_of_a_childs_user_in_an_ancestor_reports_no_false_success() {
            POST b/identity/mfa/method/totp/admin-destroy {ids} => 204"#
     );
     tree.check(&tree.root, &lines).await;
+}
+
+#[tokio::test]
+async fn a_pattern_grants_no_administration_below_that_it_lacks_above() {
+    let tree = Tree::start().await;
+    let rules = [("*", ALL), ("sys/mounts*", "deny"), ("sys/policies/acl/*", "deny"), ("kv/*", "deny"), ("b/*", ALL)];
+    let lines = r#"GET a/sys/mounts => 403
+        [a/x] GET sys/mounts => 403
+        GET a/sys/policy/default => 403
+        POST sys/capabilities-self {"paths":"a/sys/mounts"} => 200 ["deny"]
+        GET a/sys/auth => 200
+        GET a/kv/s => 200
+        GET b/sys/mounts => 200"#;
+    tree.check(&tree.token("root", &rules).await, lines).await;
+    let token = tree.token("root", &[("a/*", ALL), ("a/auth/*", "deny")]).await;
+    tree.check(&token, "POST a/x/auth/token/create => 403\nGET a/x/sys/mounts => 200").await;
 }

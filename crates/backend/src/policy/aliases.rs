@@ -306,6 +306,33 @@ pub fn find_primary_denial(
     })
 }
 
+/// Returns the rule that denies the same administrative endpoint in a namespace above that of a request. It counts only if one
+/// pattern grants both: whoever has excepted `sys/*` from `*` has not meant to grant `team/sys/*`.
+pub fn find_ancestor_denial(
+    acl: &Acl,
+    aliases: MountAliases,
+    operation: Operation,
+    path: &str,
+    caseless: &[usize],
+) -> Option<MergedRule> {
+    let is_administrative = || ["sys/", "auth/", "identity/"].iter().any(|folder| path.starts_with(folder));
+    let rules = acl.unprefixed().filter(|_| operation != Operation::Help && is_administrative())?;
+    let own = acl.with_prefix(path);
+    let requested = lowercase_segments(&own, &acl.shift_segments(caseless));
+    let mut ancestor = String::new();
+    acl.prefix().split_inclusive('/').enumerate().find_map(|(depth, name)| {
+        let other = format!("{ancestor}{path}");
+        let aliases = MountAliases { mount_bytes: ancestor.len() + aliases.mount_bytes, ..aliases };
+        ancestor.push_str(name);
+        if !rules.rule_matches(&own, operation, &other) {
+            return None;
+        }
+        let caseless: Vec<usize> = caseless.iter().map(|at| at + depth).collect();
+        find_denial(rules, operation, &other, &caseless, &requested)
+            .or_else(|| find_primary_denial(rules, aliases, operation, &other, &caseless))
+    })
+}
+
 /// Returns the rule that denies `other`, which is another path of an object that a request to `requested` uses.
 ///
 /// A pattern that matches both paths does not count: the priority of rules has already decided whether it denies

@@ -3,7 +3,9 @@
 //! [`Acl::decide_recovery`].
 
 use super::acl::{Acl, AclRequest, Verdict};
-use super::aliases::{MountAliases, find_primary_denial, find_primary_limit, find_primary_restriction};
+use super::aliases::{
+    MountAliases, find_ancestor_denial, find_primary_denial, find_primary_limit, find_primary_restriction,
+};
 use super::capability::Capability;
 use super::control_group::Factor;
 use super::explanation::MergedRule;
@@ -133,6 +135,11 @@ impl Acl {
         fields: &[Field],
         aliases: MountAliases,
     ) -> Option<MergedRule> {
+        if !matches!(terms.access, AccessRule::AnyToken | AccessRule::Open)
+            && let Some(rule) = find_ancestor_denial(self, aliases, request.operation, request.path, terms.caseless)
+        {
+            return Some(rule);
+        }
         if aliases.table.is_empty() || terms.access == AccessRule::Open {
             return None;
         }

@@ -14,7 +14,7 @@ use crate::request::source_entities::SourceEntities;
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
-use holdfast_backend::policy::aliases::find_primary_denial;
+use holdfast_backend::policy::aliases::{find_ancestor_denial, find_primary_denial};
 use holdfast_backend::token::Entry;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_node::identity::resolve::Identity;
@@ -149,7 +149,9 @@ async fn build_response(
             None => lacks_second_factor(core, unsealed, &namespace, entry, &identity).await?,
         };
         refusals.insert(namespace.id().number(), is_refused);
-        let is_denied = is_refused || find_primary_denial(&acl, aliases, Operation::List, path, &caseless).is_some();
+        let is_denied = is_refused
+            || find_primary_denial(&acl, aliases, Operation::List, path, &caseless).is_some()
+            || find_ancestor_denial(&acl, aliases, Operation::List, path, &caseless).is_some();
         let (rules, path) = acl.ignoring_case(path, &caseless);
         let capabilities = if is_denied { json!(["deny"]) } else { json!(rules.capabilities(&path)) };
         if paths.len() == 1 {
