@@ -1,4 +1,4 @@
-//! Keeps a deleted connection, hidden from clients, as long as a lease needs it for its revocation. A refusal of the
+//! Keeps a deleted connection or role, hidden from clients, as long as a lease needs it for its revocation. A refusal of the
 //! deletion would break `terraform destroy`.
 
 use std::time::Duration;
@@ -8,9 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::intent::decode;
-use crate::lease::ErasedLeases;
 use crate::logical::{Response, Result};
-use crate::{Call, MountTxn, json as record};
+use crate::{Call, Leases, MountTxn, json as record};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
 
@@ -25,7 +24,7 @@ struct DeletedSetting {
     next_check: UnixTime,
 }
 
-/// `key` is that of [`crate::Leases::revocation_setting`].
+/// `key` is that of [`Leases::revocation_setting`] or [`Leases::uses_deleted_role`].
 pub fn storage_key(key: &str) -> String {
     format!("{FOLDER}{key}")
 }
@@ -63,11 +62,15 @@ pub async fn are_none_left(txn: &mut dyn MountTxn) -> Result<bool> {
 }
 
 /// Checks one setting that is due, and removes it unless it is needed. Returns whether there was one.
-pub async fn remove_next_unneeded(call: Call<'_>, leases: &dyn ErasedLeases) -> Result<bool> {
+pub async fn remove_next_unneeded(call: Call<'_>, leases: &impl Leases) -> Result<bool> {
     for key in call.txn.scan(FOLDER, "", call.limits.list_page).await? {
         let deleted: Option<DeletedSetting> = record::get(call.txn, &storage_key(&key)).await?;
         let Some(deleted) = deleted.filter(|deleted| deleted.next_check <= call.now) else { continue };
-        let needs_setting = |secret: &Value| leases.revocation_setting(secret).as_ref() == Some(&key);
+        let needs_setting = |secret: &Value| {
+            decode(secret).is_ok_and(|secret| {
+                leases.revocation_setting(&secret).as_ref() == Some(&key) || leases.uses_deleted_role(&secret, &key)
+            })
+        };
         if call.txn.has_intent_or_lease(&needs_setting).await? {
             let next_check = call.now.plus(CHECK_INTERVAL);
             record::put(call.txn, &storage_key(&key), &DeletedSetting { next_check, ..deleted });

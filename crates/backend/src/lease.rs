@@ -93,6 +93,11 @@ pub trait Leases: Sync {
         None
     }
 
+    /// Returns whether the revocation of this secret reads the deleted role that [`crate::deleted_settings::keep`] has under `key`.
+    fn uses_deleted_role(&self, _secret: &Self::Secret, _key: &str) -> bool {
+        false
+    }
+
     /// Updates the mount's records after [`Leases::revoke`]. The same commit deletes the lease. After an error the
     /// core keeps the lease and calls this again later, but commits the writes so far: write only after all steps that
     /// can fail.

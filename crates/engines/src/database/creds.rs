@@ -99,6 +99,7 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
         has_time_in_name: may_be_shared && username != generate_username(call.now.plus(Duration::from_secs(1)))?,
         username,
         database: role.database,
+        role: name.to_string(),
         revocation: role.revocation,
         renewal: role.renewal,
         hosts: if is_mysql { mysql_users::named_hosts(&role.creation) } else { Vec::new() },

@@ -7,13 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::config::{self, Connection};
 use super::mongodb::{self, UserCommand};
-use super::role::{self, Role};
 use super::sessions::{self, Command, DatabaseError, DatabaseKind, Protocol};
-use super::{mysql_users, plugin, postgres, redis, statements};
+use super::{mysql_users, plugin, postgres, redis, role, statements};
 use crate::template::log_kept_user;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::plugin::UserChange;
-use holdfast_backend::{ExternalContext, MountTxn, json};
+use holdfast_backend::{ExternalContext, MountTxn};
 use holdfast_base::runtime::UnixTime;
 
 /// Extra time that a user may log in after the lease ends, because the database's clock may differ.
@@ -27,6 +26,9 @@ const UNKNOWN_HOST: &str = "the host of the user is unknown: grant the connectio
 pub(super) struct LeasedUser {
     pub database: String,
     pub username: String,
+    /// The name of the role; empty for an imported lease, and for one from before 0.6.0.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub role: String,
     pub revocation: Vec<String>,
     pub renewal: Vec<String>,
     /// The hosts of MySQL that the creation statements name.
@@ -53,10 +55,9 @@ pub(super) struct LeasedUser {
 }
 
 impl LeasedUser {
-    /// Takes the statements of the role, unless it is gone or names another connection.
+    /// Takes the last statements that the role has had for this connection.
     pub async fn with_present_role(mut self, name: &str, txn: &mut dyn MountTxn) -> Result<LeasedUser> {
-        let role: Option<Role> = json::get(txn, &role::role_key(name)).await?;
-        if let Some(role) = role.filter(|role| role.database == self.database) {
+        if let Some(role) = role::load_latest(txn, &self.database, name).await? {
             self.has_unknown_hosts |= self.servers.is_empty() && !mysql_users::creates_user(&role.creation);
             self.may_define_objects |= mysql_users::grants_definitions(&role.creation);
             (self.revocation, self.renewal) = (role.revocation, role.renewal);

@@ -238,6 +238,6 @@ impl NewUser {
 
     fn leased_user(&self, username: String) -> LeasedUser {
         let Role { database, revocation, renewal, .. } = self.role.clone();
-        LeasedUser { database, username, revocation, renewal, ..LeasedUser::default() }
+        LeasedUser { database, username, role: self.role_name.clone(), revocation, renewal, ..LeasedUser::default() }
     }
 }

@@ -13,7 +13,7 @@ pub(super) use holdfast_backend::rotation::static_password::{
     STATIC_ROLES, StaticPassword, static_password_key, static_role_key,
 };
 use holdfast_backend::rotation::timing::RotationTiming;
-use holdfast_backend::{Call, Effect, ExternalContext, json};
+use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, deleted_settings, json};
 
 /// Storage prefix of the roles.
 pub(super) const ROLES: &str = "roles/";
@@ -61,6 +61,29 @@ pub(super) fn role_key(name: &str) -> String {
     format!("{ROLES}{name}")
 }
 
+/// Returns the key among the deleted settings of a role that has stopped using a connection.
+pub(super) fn former_role_key(database: &str, name: &str) -> String {
+    format!("{ROLES}{database}/{name}")
+}
+
+/// Returns the role as it was when it last named this connection.
+pub(super) async fn load_latest(txn: &mut dyn MountTxn, database: &str, name: &str) -> Result<Option<Role>> {
+    let present: Option<Role> = json::get(txn, &role_key(name)).await?;
+    if let Some(role) = present.filter(|role| role.database == database) {
+        return Ok(Some(role));
+    }
+    deleted_settings::load(txn, &former_role_key(database, name)).await
+}
+
+/// Keeps a role for the leases of its connection. Their own statements may have been corrected since.
+async fn keep_for_leases(call: &mut Call<'_>, name: &str, role: &Role) -> Result<()> {
+    let connection = config::connection_key(&role.database);
+    if deleted_settings::load_present_or_deleted::<Value>(call.txn, &connection).await?.is_some() {
+        deleted_settings::keep(call, &former_role_key(&role.database, name), role);
+    }
+    Ok(())
+}
+
 pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
     let role: Role = json::get(call.txn, &role_key(name)).await?.ok_or(Error::Absent)?;
     let mut shown = json!({
@@ -88,20 +111,27 @@ fn build_role_response(policy: &str, mut shown: Value) -> Response {
     Response::data(shown)
 }
 
-pub(super) async fn delete(call: Call<'_>, name: &str) -> Result<Response> {
+pub(super) async fn delete(mut call: Call<'_>, name: &str) -> Result<Response> {
+    if let Some(role) = json::get::<Role>(call.txn, &role_key(name)).await? {
+        keep_for_leases(&mut call, name, &role).await?;
+    }
     call.txn.delete(&role_key(name));
     Ok(Response::empty())
 }
 
-pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Response> {
+pub(super) async fn write(mut call: Call<'_>, name: &str) -> Result<Response> {
     let request = call.request;
     let before: Role = json::get(call.txn, &role_key(name)).await?.unwrap_or_default();
+    let database = statements::required_text(request, "db_name", &before.database)?;
+    if !before.database.is_empty() && database != before.database {
+        keep_for_leases(&mut call, name, &before).await?;
+    }
     let statements = |field: &str, before: Vec<String>| {
         Ok::<_, Error>(statements::parse_statements(request, field)?.unwrap_or(before))
     };
     let rsa_key_bits = parse_rsa_key_bits(request, before.rsa_key_bits)?;
     let role = Role {
-        database: statements::required_text(request, "db_name", &before.database)?,
+        database,
         creation: statements("creation_statements", before.creation)?,
         revocation: statements("revocation_statements", before.revocation)?,
         renewal: statements("renew_statements", before.renewal)?,

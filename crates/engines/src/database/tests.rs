@@ -413,3 +413,24 @@ async fn a_rollback_keeps_a_user_that_another_lease_may_have() {
     let server = holdfast_outbound::testing::FakeWebServer::new(|_| unreachable!());
     assert_eq!(mount.undo(&intent, &server.runtime()).await, Ok(()));
 }
+
+#[tokio::test]
+async fn a_correction_outlives_its_role() {
+    for (operation, data) in [(Operation::Delete, json!({})), (Operation::Update, json!({"db_name": "other"}))] {
+        let mut mount = mount();
+        mount.update("roles/app", json!({"revocation_statements": "wrong"})).unwrap();
+        let created = task(mount.run_for_effect(Operation::Read, "creds/app", json!({})).unwrap());
+        let DatabaseTask::Create { user, .. } = created else { panic!("no user is made") };
+        mount.update("roles/app", json!({"revocation_statements": "right"})).unwrap();
+        mount.run(operation, "roles/app", data).unwrap();
+        let user = user.with_present_role("app", mount.txn()).await.unwrap();
+        assert_eq!(user.revocation, ["right"]);
+        let uses = |key| DatabaseUsers.uses_deleted_role(&user, key);
+        assert_eq!(["roles/main/app", "roles/main/reader", "roles/other/app"].map(uses), [true, false, false]);
+
+        assert!(mount.stored_value("deleted/roles/main/app").is_some());
+        mount.now = mount.now.plus(Duration::from_secs(3600));
+        mount.tick().unwrap();
+        assert!(mount.stored_value("deleted/roles/main/app").is_none(), "no lease needs it");
+    }
+}

@@ -9,14 +9,14 @@ use serde_json::json;
 
 use super::directory::Directory;
 use super::dynamic_role::{self, AccountValues, Role};
-use super::names::normalize_account;
+use super::names::{self, normalize_account};
 use super::{Intent, LeaseSecret, config, lowered_limit};
 use crate::template::{log_kept_user, render_username};
 use holdfast_backend::intent::require_undo;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::rotation::root_password::RootAccount;
 use holdfast_backend::token::ttl::min_nonzero;
-use holdfast_backend::{Call, Effect, ExternalContext, ExternalResult, MountTxn, NewLease};
+use holdfast_backend::{Call, Effect, ExternalContext, ExternalResult, MountTxn, NewLease, deleted_settings};
 use holdfast_base::runtime::{Entropy, UnixTime};
 use holdfast_ldap::change::{Action, EntryChange};
 
@@ -146,9 +146,14 @@ impl LeasedAccount {
         LeasedAccount { deletion, values, issued, max_ttl, server: String::new(), later_deletion: String::new() }
     }
 
-    /// Takes the role's `deletion_ldif` if that still names the entries of this account. It may have moved on to other ones.
+    pub fn role_key(&self) -> String {
+        names::storage_key(dynamic_role::ROLES, self.values.get("RoleName"))
+    }
+
+    /// Takes the role's last `deletion_ldif` if that still names the entries of this account. It may have moved on to other ones.
     pub async fn with_present_role(self, txn: &mut dyn MountTxn) -> Result<LeasedAccount> {
-        let Some(role) = dynamic_role::load(txn, self.values.get("RoleName")).await? else { return Ok(self) };
+        let role = deleted_settings::load_present_or_deleted::<Role>(txn, &self.role_key()).await?;
+        let Some(role) = role else { return Ok(self) };
         let own_entries = |template: &str| -> BTreeSet<String> {
             // No name of an entry to delete can be random.
             let changes = self.values.render("", template, &Entropy::seeded_u64(0), self.issued).unwrap_or_default();

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::names;
 use crate::template::{REPEATED_NAMES, TemplateValues, render_ldif, repeats_usernames};
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::{Call, MountTxn, json as record};
+use holdfast_backend::{Call, MountTxn, deleted_settings, json as record};
 use holdfast_base::runtime::{Entropy, UnixTime};
 use holdfast_ldap::change::{Action, EntryChange};
 use holdfast_ldap::ldif;
@@ -138,9 +138,14 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Response> {
     Ok(if repeats_names { Response::empty().warn(REPEATED_NAMES) } else { Response::empty() })
 }
 
-pub(super) async fn delete(call: Call<'_>, name: &str) -> Result<Response> {
+/// Keeps `deletion_ldif` for the role's leases, whose own template may have been corrected since.
+pub(super) async fn delete(mut call: Call<'_>, name: &str) -> Result<Response> {
     names::check_name(name)?;
-    call.txn.delete(&names::storage_key(ROLES, name));
+    let key = names::storage_key(ROLES, name);
+    if let Some(Role { deletion, .. }) = load(call.txn, name).await? {
+        deleted_settings::keep(&mut call, &key, &Role { deletion, ..Role::default() });
+    }
+    call.txn.delete(&key);
     Ok(Response::empty())
 }
 

@@ -185,6 +185,10 @@ impl Leases for DirectoryAccounts {
         Some(config::KEY.into())
     }
 
+    fn uses_deleted_role(&self, secret: &LeaseSecret, key: &str) -> bool {
+        matches!(secret, LeaseSecret::Account(account) if account.role_key() == key)
+    }
+
     async fn ended(&self, secret: LeaseSecret, call: Call<'_>) -> Result<()> {
         if let LeaseSecret::Loan(lease) = secret
             && lease.loan.is_open(call.txn).await?

@@ -88,3 +88,16 @@ async fn a_deferred_role_in_a_folder_outlives_a_refused_rotation() {
     mount.undo(&intent, &Runtime::real()).await.unwrap();
     assert_eq!(mount.read("static-cred/team/app", json!({})).unwrap().data.unwrap()["password"], "");
 }
+
+#[tokio::test]
+async fn a_correction_outlives_its_role() {
+    let (mut mount, wrong, right) =
+        (mount(), "dn: cn={{.Username}}\nsn: a", "dn: cn={{.Username}}\nchangetype: delete");
+    mount.update("role/team/App", json!({ "creation_ldif": wrong, "deletion_ldif": right })).unwrap();
+    mount.run(Operation::Delete, "role/team/App", json!({})).unwrap();
+    let values = dynamic_role::AccountValues::new(["ann", "", "", "team/app"], mount.now, Duration::ZERO);
+    let account = dynamic_account::LeasedAccount::new(wrong.into(), values, mount.now, Duration::ZERO);
+    let account = account.with_present_role(mount.txn()).await.unwrap();
+    assert_eq!(json!(account)["deletion"], right);
+    assert!(DirectoryAccounts.uses_deleted_role(&LeaseSecret::Account(account), "role/team/app"));
+}
