@@ -117,17 +117,21 @@ async fn a_misspelled_limit_or_permission_is_refused() {
 }
 
 #[tokio::test]
-async fn a_mistake_in_the_scope_of_a_quota_is_reported() {
+async fn a_quota_covers_the_children_of_its_namespace_by_default() {
     let tree = jobs::start().await;
     for (kind, limit) in [("rate-limit", r#""rate":1000"#), ("lease-count", r#""max_leases":1000"#)] {
         let lines = format!(
             r#"POST sys/quotas/{kind}/q {{{limit},"namespace":"a"}} => 400 beginning of `path`
                GET sys/quotas/{kind}/q => 404
-               POST sys/quotas/{kind}/q {{{limit},"path":"a","inheritible":true}} => 200 set inheritable=true
+               POST sys/quotas/{kind}/q {{{limit},"path":"a","inheritible":true}} => 204
+               GET sys/quotas/{kind}/q => 200 "inheritable":true
                POST sys/quotas/{kind}/q {{"inheritable":false}} => 204
+               POST sys/quotas/{kind}/q {{{limit},"path":"a/"}} => 204
+               GET sys/quotas/{kind}/q => 200 "inheritable":false
                POST sys/quotas/{kind}/q {{"path":"a/kv"}} => 204
-               POST sys/quotas/{kind}/q {{"path":"a/","inheritable":true}} => 204
-               POST sys/quotas/{kind}/q {{{limit}}} => 204"#
+               POST sys/quotas/{kind}/q {{"path":"a/"}} => 204
+               POST sys/quotas/{kind}/q {{{limit}}} => 204
+               GET sys/quotas/{kind}/q => 200 "inheritable":true"#
         );
         tree.check(&tree.root, &lines).await;
     }

@@ -37,6 +37,8 @@ fn the_role_limits_the_principals_of_a_certificate() {
         assert_eq!(certificate.valid_before() - certificate.valid_after(), 30 * 60 + 30);
         assert!(certificate.extensions().contains_key("permit-pty") && certificate.critical_options().is_empty());
         assert_eq!(format!("{:x}", certificate.serial()), signed["serial_number"]);
+        let again = mount.update("sign/r", json!({ "public_key": signed["signed_key"] }));
+        assert!(error_message(again).contains("it is a certificate"));
     }
     for (body, error) in [
         (json!({ "valid_principals": "root" }), "root is not a valid value for valid_principals"),
