@@ -22,7 +22,7 @@ use holdfast_raft::types::Incarnation;
 /// Time limit for becoming active. After it, the node starts again.
 const ACTIVATION_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Longest time until a change without a notification is seen, such as an outdated acknowledgement or an unseal.
+/// Longest time until a change without a notification is seen, such as an outdated acknowledgement.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// Pause between two attempts to become active.
@@ -103,7 +103,7 @@ impl Node {
     }
 
     async fn run_role_loop(&self, known_leader: watch::Sender<Option<LeaderProcess>>) {
-        let mut changes = self.raft.watch_leadership();
+        let (mut changes, mut seal) = (self.raft.watch_leadership(), self.unsealing.watch_seal_state());
         loop {
             // This call may wait, so it must come before the check of the seal. Otherwise, the node could miss a seal
             // in the meantime.
@@ -122,7 +122,13 @@ impl Node {
                 (None, _) | (_, false) => self.deactivate(),
                 _ => {}
             }
-            let _ = tokio::time::timeout(LOOK, changes.changed()).await;
+            let is_sealed = self.cached_secrets().is_none();
+            tokio::select! {
+                biased;
+                () = changes.changed() => {}
+                Ok(()) = seal.changed(), if is_sealed => {}
+                () = tokio::time::sleep(LOOK) => {}
+            }
         }
     }
 

@@ -32,6 +32,9 @@ const LAG_MAX: u64 = 1000;
 /// Number of election timeouts for which the disk of the state may hang. A compaction can delay it for longer than the log.
 const STATE_PATIENCE: u32 = 3;
 
+/// Time after its start at which a sole voter starts an election.
+const FIRST_PAUSE_ALONE: Duration = Duration::from_millis(1);
+
 /// Interval at which the leader checks whether its successor has the whole log.
 const CATCH_UP_POLL: Duration = Duration::from_millis(5);
 
@@ -220,8 +223,10 @@ impl Raft {
         let mut turn = self.election_jitter();
         let mut silences = LeaderSilences::default();
         let stood = LogThrottle::default();
+        // A sole voter has no leader to wait for, and its unseal waits for this election.
+        let mut pause = if self.is_voter() && self.is_alone() { FIRST_PAUSE_ALONE } else { timing.heartbeat };
         loop {
-            tokio::time::sleep(timing.heartbeat).await;
+            tokio::time::sleep(std::mem::replace(&mut pause, timing.heartbeat)).await;
             stalled =
                 if self.is_leader() && self.is_leader_stalled() { stalled + timing.heartbeat } else { Duration::ZERO };
             let is_state_stuck =

@@ -141,6 +141,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_sole_voter_leads_before_its_first_heartbeat() {
+        let [a] = cluster().await;
+        a.raft.stop().await;
+        let raft = Raft::start(&a.runtime, a.setup.clone()).await.unwrap();
+        // The clock is paused, so this wait ends only when all tasks are idle.
+        tokio::time::sleep(raft.timing().heartbeat / 2).await;
+        assert!(raft.leader_term().is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_panic_of_the_state_machine_is_a_fault_and_a_stop_is_none() {
         let [a, b, c] = cluster().await;
         let openraft = &c.raft.inner().openraft;

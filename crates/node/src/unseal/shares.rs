@@ -84,6 +84,10 @@ impl UnsealState {
         self.seal_state.send_replace(life);
     }
 
+    pub(crate) fn watch_seal_state(&self) -> watch::Receiver<SealState> {
+        self.seal_state.subscribe()
+    }
+
     fn shares(&self) -> MutexGuard<'_, UnsealProgress> {
         self.shares.lock()
     }
@@ -325,7 +329,7 @@ async fn wait_for_catch_up(node: &Node) {
 
 /// Waits until the driver has unsealed the node or rejected the shares.
 async fn wait_until_unsealed(node: &Node) -> Result<()> {
-    let mut life = node.unsealing.seal_state.subscribe();
+    let mut life = node.unsealing.watch_seal_state();
     while node.cached_secrets().is_none() {
         if let Some(error) = node.seals.take_refusal() {
             return Err(error);
