@@ -7,16 +7,21 @@ use serde_json::{Value, json};
 use crate::support::{LocalNode, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_counts_all_its_members() {
-    let local = LocalNode::start_with_env(&[], Limits { scan_page: 1, ..Limits::PRODUCTION }).await;
-    let mut members = Vec::new();
-    for name in ["a", "b", "c"] {
-        members.push(local.write("identity/entity", json!({ "name": name })).await["id"].clone());
+async fn each_group_counts_all_its_members() {
+    for scan_page in [1, 4, 1000] {
+        let local = LocalNode::start_with_env(&[], Limits { scan_page, ..Limits::PRODUCTION }).await;
+        let mut members = Vec::new();
+        for size in 0..7 {
+            local.write("identity/group", json!({ "name": size.to_string(), "member_entity_ids": members })).await;
+            members.push(local.write("identity/entity", json!({})).await["id"].clone());
+        }
+        let (data, _) = list(&local, "identity/group/id", &local.root, json!({})).await;
+        let groups = data["key_info"].as_object().expect("groups");
+        assert_eq!(groups.len(), 7);
+        for group in groups.values() {
+            assert_eq!(group["name"], group["num_member_entities"].to_string(), "pages of {scan_page}");
+        }
     }
-    let group = local.write("identity/group", json!({ "name": "g", "member_entity_ids": members })).await;
-    let listed = local.call(Operation::List, "identity/group/id", &local.root, json!({})).await.expect("a list");
-    let data = listed.data.expect("data");
-    assert_eq!(data["key_info"][group["id"].as_str().expect("an id")]["num_member_entities"], 3);
 }
 
 /// Returns the data of a list, and whether it was sent while it was read.

@@ -232,10 +232,14 @@ async fn existing_groups(core: &Core, context: &EndpointContext<'_>, ids: &[Stri
 
 pub(super) async fn list_groups(core: &Core, context: &mut EndpointContext<'_>, by_name: bool) -> Result<Response> {
     let (mut groups, mut page) = (RecordCursor::new(core, context, Kind::Group)?, ListPage::default());
+    let mut counter = members::MemberCounter::default();
     while let Some(group) = groups.next::<Group>().await? {
         match by_name {
             true => page.push_name(group.name),
-            false => page.push(&group.id, group_summary(core, context, &group).await?),
+            false => {
+                let own_members = counter.count(core, context, &group.id).await?;
+                page.push(&group.id, group_summary(core, context, &group, own_members).await?);
+            }
         }
         if page.is_full() {
             return page.continue_at(&group.id);
@@ -244,10 +248,10 @@ pub(super) async fn list_groups(core: &Core, context: &mut EndpointContext<'_>, 
     page.finish(false)
 }
 
-async fn group_summary(core: &Core, context: &EndpointContext<'_>, group: &Group) -> Result<Value> {
+async fn group_summary(core: &Core, context: &EndpointContext<'_>, group: &Group, own_members: usize) -> Result<Value> {
     let upper = UpperMembers::read(&mut core.state.begin_in(context.unsealed, context.namespace()), &group.id).await?;
     let upper = upper_members::present_ids(core, context, MemberKind::Entity, &upper.entities).await?;
-    let count = members::list(core, context, &group.id).await?.len() + upper.len();
+    let count = own_members + upper.len();
     let parents = existing_groups(core, context, &group.parents).await?.len();
     let mut shown = json!({ "name": group.name, "num_member_entities": count, "num_parent_groups": parents });
     if let Some(alias) = &group.alias {

@@ -1,12 +1,16 @@
 //! The entities of a group: reads and replaces their list.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
+
+use bytes::Bytes;
 
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::upper_members::{self, MemberKind};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::limits;
+use holdfast_base::records::schema;
 use holdfast_node::identity::pending_members::{self, Changes};
 use holdfast_node::identity::store;
 
@@ -25,6 +29,35 @@ pub(super) async fn list(core: &Core, context: &EndpointContext<'_>, group: &str
     let added = changes.iter().filter(|(_, is_member)| **is_member).map(|(id, _)| id);
     members.append(&mut select_existing(core, context, added.collect()).await?);
     Ok(members)
+}
+
+/// Counts the entities of groups that come in the order of their ids. One page of the index serves many small groups.
+#[derive(Default)]
+pub(super) struct MemberCounter {
+    /// All keys of the index in `range`.
+    keys: Vec<Bytes>,
+    range: Range<Bytes>,
+}
+
+impl MemberCounter {
+    pub async fn count(&mut self, core: &Core, context: &EndpointContext<'_>, group: &str) -> Result<usize> {
+        let start = store::members_prefix(group);
+        let end = Bytes::from(schema::prefix_end(&start));
+        let is_covered = |range: &Range<Bytes>| range.start <= start && end <= range.end;
+        // The keys of temporary members begin with `~`.
+        let (last, page) = (schema::key(schema::Kind::GroupMember, b"~"), core.runtime.limits.scan_page);
+        if !is_covered(&self.range)
+            && end <= last
+            && !pending_members::exist(&mut core.state.begin_in(context.unsealed, context.namespace())).await?
+        {
+            self.keys = core.state.reader(context.namespace()).keys(&start, &last, page).await?;
+            self.range = start.clone()..self.keys.get(page - 1).cloned().unwrap_or(last);
+        }
+        if !is_covered(&self.range) {
+            return Ok(list(core, context, group).await?.len());
+        }
+        Ok(self.keys.partition_point(|key| *key < end) - self.keys.partition_point(|key| *key < start))
+    }
 }
 
 /// Returns the ids that name an entity of the request's namespace. Logins change entities all the time, and an id is never
