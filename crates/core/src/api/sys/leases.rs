@@ -431,7 +431,7 @@ async fn check_own_prefix(core: &Core, context: &mut EndpointContext<'_>, prefix
 async fn await_prefix_revocation(core: &Core, namespace: NamespaceId, mark: &PrefixRevocation) -> Result<Response> {
     let ended = async {
         let all = lease::keys::record_key(&mark.prefix);
-        let mut from = all.to_vec();
+        let (mut from, mut steps) = (all.to_vec(), core.leases.steps.subscribe());
         // Skips leases that were created after the revocation started.
         while let Some((key, stored)) =
             core.state.reader(namespace).scan(&from, &schema::prefix_end(&all), 1).await?.pop()
@@ -444,7 +444,7 @@ async fn await_prefix_revocation(core: &Core, namespace: NamespaceId, mark: &Pre
                 let (id, error) = (lease::keys::parse_id(&key).unwrap_or_default(), &lease.error);
                 return Err(Error::invalid(format!("failed to revoke {id:?}, will retry: {error}")));
             } else {
-                tokio::time::sleep(limits::ACTIVE_POLL).await;
+                drop(tokio::time::timeout(limits::ACTIVE_POLL, steps.changed()).await);
             }
         }
         Ok(Response::empty())
