@@ -56,6 +56,7 @@ def parse_arguments() -> argparse.Namespace:
     mode.add_argument("--agents", action="store_true", help="only compare what both agents make of a generated file")
     mode.add_argument("--speed", type=int, metavar="COUNT", help="only time the samples, among this many other records and ten times that")
     parser.add_argument("--openbao", type=program, metavar="PROGRAM", help="the second peer of --speed")
+    parser.add_argument("--without-sync", action="store_true", help="with --speed: Holdfast does not sync its audit file, like the peers")
     parser.add_argument("--cells", type=float, default=1, metavar="SHARE", help="with --grants: the share of the listed cases (default: 1)")
     parser.add_argument("--show", action="store_true", help="print all answers")
     parser.add_argument("--excuses", action="store_true", help="print each excuse with the differences that it covers")
@@ -203,7 +204,7 @@ def time_samples(arguments: argparse.Namespace, servers: dict[str, Server], keys
         # OpenBao takes audit devices from its API only with this setting.
         server.settings = "unsafe_allow_api_audit_creation = true" if name == "OpenBao" else ""
         server.start(with_raft=True)
-        server.enable_audit()
+        server.enable_audit(**({"sync": "none"} if name == "Holdfast" and arguments.without_sync else {}))
     mounts = {path: mount["body"] for path, mount in MOUNTS.items() if "body" in mount and mount.get("in_vault", True)}
     documents = fetch_document(vault, mounts), fetch_document(servers["Holdfast"], mounts)
     rows = shared_rows(*documents)

@@ -135,11 +135,11 @@ class Server:
         paths = [path[1:] for path, row in document["paths"].items() if row.get("x-vault-unauthenticated") and path[:5] != "/sys/"]
         self.open_paths = re.compile("|".join([LOGIN, *(re.sub(r"\{.*?\}", "[^/]+", path) for path in paths)]))
 
-    def enable_audit(self) -> None:
+    def enable_audit(self, **options: str) -> None:
         # Holdfast allows no audit log beside its own files.
         file = self.folder.parent / "audit" / f"{self.folder.name}.log"
         file.parent.mkdir(exist_ok=True)
-        self.require("POST", "sys/audit/compared", {"type": "file", "options": {"file_path": str(file)}})
+        self.require("POST", "sys/audit/compared", {"type": "file", "options": {"file_path": str(file), **options}})
         self.audit_log = file.open("rb")
 
     def new_audit_entries(self) -> dict[str, Json]:

@@ -1,21 +1,24 @@
 """Times each sample and each read at Vault, OpenBao and Holdfast, among few and among many other records."""
 
+import http.client
 import json
 import math
+import os
 import random
 import statistics
 import subprocess
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from cases import Case
 from reads import ReadCase
 from runner import Runner
 from samples import Step, parse_steps
-from servers import Server
+from servers import TIMEOUT_SECONDS, Server
 
 REPEATS = 7
 GROWTH = 10
@@ -24,6 +27,7 @@ GROUPS, POLICIES, RULES = 5, 3, 30
 GROWTH_NOISE = 1.5
 # The token of the benchmark would end, or the server would stop serving it.
 NOT_TIMED = ("sys/audit", "sys/quotas/", "sys/config/", "auth/token/revoke-self")
+PAGES_SCRIPT = Path(__file__).parents[2] / "console/tests/speed.mjs"
 
 # Seconds, by the kind of call and the name of the server.
 Times = dict[str, dict[str, list[float]]]
@@ -55,6 +59,7 @@ class Company:
             post("identity/group", {"name": f"staff-{number}", "member_entity_ids": [login["entity_id"]]})
         self.server.root_token = login["client_token"]
         self.server.wait_for("others/config")
+        post("others/data/shown", {"data": {"the_key": self.word()}})
 
     def grow(self, size: int) -> None:
         for number in range(self.size, size):
@@ -88,13 +93,46 @@ def time_case(case: Case, runner: Runner, name: str) -> Iterator[tuple[str, floa
             yield f"{step.method} {path} {case.sample.variant if step.label == 'write' else ''}".strip(), runner.server.last_seconds
 
 
-def programs(server: Server) -> dict[str, Callable[[], object]]:
+def start_proxy(server: Server, login: dict[str, object], stack: ExitStack) -> Callable[[], object]:
+    """Starts the proxy of the server's own project, and returns a read through it."""
+    port = server.port + 5
+    listener = {"tcp": {"address": f"127.0.0.1:{port}", "tls_disable": True}}
+    settings = {"vault": {"address": server.url}, "api_proxy": {"use_auto_auth_token": True}, "listener": [listener]}
+    (server.folder / "proxy.json").write_text(json.dumps(settings | login))
+    command = [server.program, "proxy", "-config=proxy.json", "-log-level=error"]
+    process = stack.enter_context(subprocess.Popen(command, cwd=server.folder, env={"HOME": str(server.folder)}, stdout=subprocess.DEVNULL))
+    stack.callback(process.kill)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_SECONDS)
+
+    def read() -> None:
+        connection.request("GET", "/v1/others/data/shown")
+        if b"the_key" not in connection.getresponse().read():
+            raise ConnectionError(f"the proxy of {server.program} does not return the secret")
+
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while True:
+        try:
+            read()
+            return read
+        except ConnectionError:
+            if time.monotonic() > deadline:
+                raise
+            connection.close()
+            time.sleep(0.01)
+
+
+def time_pages(name: str, server: Server) -> dict[str, list[float]]:
+    variables = {"VAULT_ADDR": server.url, "VAULT_TOKEN": server.root_token, "REPEATS": "3", "OPENBAO": "1" * (name == "OpenBao")}
+    return json.loads(subprocess.run(["node", PAGES_SCRIPT], env=os.environ | variables, stdout=subprocess.PIPE, check=True).stdout)
+
+
+def programs(server: Server, stack: ExitStack) -> dict[str, Callable[[], object]]:
     """Returns the calls that are no row, or that a client of the server's own project makes."""
     folder = server.folder
     (folder / "token").write_text(server.root_token)
     template = {"contents": '{{ with secret "others/data/own" }}{{ .Data.data.a }}{{ end }}', "destination": str(folder / "rendered")}
-    method = {"type": "token_file", "config": {"token_file_path": str(folder / "token")}}
-    (folder / "agent.json").write_text(json.dumps({"auto_auth": {"method": [method]}, "template": [template], "exit_after_auth": True}))
+    login = {"auto_auth": {"method": [{"type": "token_file", "config": {"token_file_path": str(folder / "token")}}]}}
+    (folder / "agent.json").write_text(json.dumps(login | {"template": [template], "exit_after_auth": True}))
     environment = {"HOME": str(folder), "VAULT_ADDR": server.url, "VAULT_TOKEN": server.root_token}
 
     def command(line: str) -> Callable[[], object]:
@@ -107,6 +145,8 @@ def programs(server: Server) -> dict[str, Callable[[], object]]:
 
     lines = ["status", "kv put others/own a=b", "kv get others/own", "kv list others", "token lookup", "agent -config=agent.json"]
     return {f"command {line}": command(line) for line in lines} | {
+        "read through the proxy": start_proxy(server, login, stack),
+        "log in with a password": lambda: server.require("POST", "auth/staff/login/person", {"password": "a long one"}),
         "list the leases of a role": lambda: server.require("GET", "sys/leases/lookup/auth/staff/login/person?list=true"),
         "save a snapshot": lambda: server.download("sys/storage/raft/snapshot"),
         "start until unsealed": restart,
@@ -115,7 +155,19 @@ def programs(server: Server) -> dict[str, Callable[[], object]]:
 
 def measure(cases: list[Case], runners: dict[str, Runner], draw: random.Random) -> Times:
     times: Times = defaultdict(lambda: defaultdict(list))
+    # The compared build of Vault has no console.
+    for server in ("OpenBao", "Holdfast"):
+        for page, seconds in time_pages(server, runners[server].server).items():
+            times[f"console: {page}"][server] = seconds
     # The servers take turns, so that a slow moment of the machine hits them alike.
+    with ExitStack() as stack:
+        calls = {server: programs(runner.server, stack) for server, runner in runners.items()}
+        for kind in calls["Holdfast"]:
+            for server in [*runners] * (3 if kind.startswith("start") else REPEATS):
+                began = time.perf_counter()
+                with suppress(subprocess.CalledProcessError):
+                    calls[server][kind]()
+                    times[kind][server].append(time.perf_counter() - began)
     for case in cases:
         for name in (f"n{draw.getrandbits(40):010x}" for _ in range(REPEATS)):
             for server, runner in runners.items():
@@ -123,13 +175,6 @@ def measure(cases: list[Case], runners: dict[str, Runner], draw: random.Random) 
                 with suppress(RuntimeError):
                     for kind, seconds in time_case(case, runner, name):
                         times[kind][server].append(seconds)
-    calls = {server: programs(runner.server) for server, runner in runners.items()}
-    for kind in calls["Holdfast"]:
-        for server in [*runners] * (3 if kind.startswith("start") else REPEATS):
-            began = time.perf_counter()
-            with suppress(subprocess.CalledProcessError):
-                calls[server][kind]()
-                times[kind][server].append(time.perf_counter() - began)
     return times
 
 

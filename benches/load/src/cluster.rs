@@ -104,10 +104,15 @@ impl Cluster {
         cluster.wait_for_voters(active).await?;
         if is_production {
             fs::create_dir_all(cluster.audit_dir()).map_err(|error| format!("{name}: {error}"))?;
-            let device = json!({ "type": "file", "options": { "file_path": cluster.audit_dir().join("log") } });
-            cluster.call_active("POST", "sys/audit/file", &device).await?;
+            cluster.enable_audit(json!({})).await?;
         }
         Ok(cluster)
+    }
+
+    /// Enables the file device, with these options in addition to its path.
+    pub async fn enable_audit(&self, mut options: Value) -> Result<(), String> {
+        options["file_path"] = json!(self.audit_dir().join("log"));
+        self.call_active("POST", "sys/audit/file", &json!({ "type": "file", "options": options })).await.map(drop)
     }
 
     /// Writes a certificate and its key for all nodes. Returns a client that trusts it.

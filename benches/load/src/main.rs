@@ -58,6 +58,9 @@ struct Args {
     /// Afterwards, compare again on new clusters with TLS and a file audit device, without kills.
     #[arg(long)]
     production: bool,
+    /// With `--production`: Holdfast does not sync its audit file, like OpenBao and Vault.
+    #[arg(long)]
+    without_sync: bool,
     /// Folder on the disk to measure. The data goes into a temporary folder in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
@@ -331,6 +334,10 @@ async fn start_clusters(args: &Args, directory: &std::path::Path, is_production:
 
 async fn compare_servers(args: &Args, directory: &std::path::Path, is_production: bool) -> Result<Report, String> {
     let mut clusters = start_clusters(args, directory, is_production).await?;
+    if is_production && args.without_sync {
+        clusters[0].call_active("DELETE", "sys/audit/file", &serde_json::json!({})).await?;
+        clusters[0].enable_audit(serde_json::json!({ "sync": "none" })).await?;
+    }
     let mut report = Report::new(&clusters)?;
     let loads = LOADS.into_iter().filter(|(name, ..)| args.load.split(',').any(|text| name.contains(text)));
     let reads = loads.clone().any(|(_, kind, _)| matches!(kind, RequestKind::Read | RequestKind::ReadAtStandby));
