@@ -31,7 +31,7 @@ CONDITIONS = 'python3 -B ci/lib/conditions.py "$WORK/cases" && ' + simulate('swe
 DEPLOYED = ': "${HOLDFAST_PREVIOUS:?name the folder with the packed files of the last release}"; ci/deployed dist'
 
 PARTS = [
-    Part("known-faults", "no grave fault of a stable feature is open inside the fault model", "python3 tests/qualification/gate.py", "."),
+    Part("known-faults", "no known fault is open", "python3 tests/qualification/gate.py", "."),
     Part("ci", "the checks of each change", ".ci/run", r"^ +Summary|^== failed"),
     Part("faults", "each dependency in each way of failing, and each cut of links", simulate("faults"), r"^summary: | promises less: "),
     Part("conditions", "each condition of a node, each pair of them, and their remedies", CONDITIONS),
