@@ -508,3 +508,24 @@ async fn a_pattern_grants_no_administration_below_that_it_lacks_above() {
     let token = tree.token("root", &[("a/*", ALL), ("a/auth/*", "deny")]).await;
     tree.check(&token, "POST a/x/auth/token/create => 403\nGET a/x/sys/mounts => 200").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exception_to_a_deny_grants_no_more_below() {
+    let tree = Tree::start().await;
+    let token = tree.token("root", &[("*", ALL), ("sys/*", "deny"), ("sys/policies/acl/*", "read")]).await;
+    let lines = r#"GET a/sys/policies/acl/default => 200
+        POST a/sys/policies/acl/new {"policy":"path \"a\" { capabilities = [\"read\"] }"} => 403
+        DELETE a/x/sys/policies/acl/new => 403"#;
+    tree.check(&token, lines).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deny_from_above_covers_the_other_paths_of_its_object() {
+    let tree = Tree::start().await;
+    let denied = ["identity/group/name/admins", "auth/token/accessors*"].map(|path| (path, "deny"));
+    let token = tree.token("root", &[("*", ALL), denied[0], denied[1]]).await;
+    let lines = r#"POST a/identity/group {"name":"admins"} => 403
+        POST a/identity/group {"name":"others"} => 200
+        GET a/auth/token/list => 403"#;
+    tree.check(&token, lines).await;
+}

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use super::aliases::find_ancestor_denial;
 use super::capability::{Capabilities, Capability};
 use super::control_group::Factor;
 use super::explanation::MergedRule;
@@ -350,7 +351,10 @@ impl Acl {
 
     /// Checks a request. Help is allowed for everyone.
     pub fn check(&self, ask: &AclRequest<'_>) -> Verdict {
-        self.check_fields(ask, &[])
+        let verdict = self.check_fields(ask, &[]);
+        let is_denied_above =
+            || find_ancestor_denial(self, ask.operation, ask.path, &[], root_paths::sudo_required(ask.path)).is_some();
+        Verdict { allowed: verdict.allowed && !is_denied_above(), ..verdict }
     }
 
     pub(super) fn check_fields(&self, ask: &AclRequest<'_>, fields: &[Field]) -> Verdict {
@@ -458,6 +462,15 @@ impl Acl {
 
     pub(super) fn denies_operation(&self, path: &str, operation: Operation) -> bool {
         self.find_rule(path, operation).is_some_and(|rule| rule.denies(operation))
+    }
+
+    /// Returns whether a pattern with `deny` matches the path, even if another rule decides about it.
+    pub(super) fn has_denying_pattern(&self, path: &str) -> bool {
+        let path = self.with_prefix(path);
+        self.patterns
+            .rows()
+            .iter()
+            .any(|(pattern, rule)| rule.capabilities.has(Capability::Deny) && pattern.matches(&path))
     }
 
     /// Returns the factors of the rule that decides about a path, also those of the ceiling.

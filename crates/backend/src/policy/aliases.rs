@@ -306,37 +306,54 @@ pub fn find_primary_denial(
     })
 }
 
-/// Returns the rule that denies the same administrative endpoint in a namespace above that of a request. It counts only if one
-/// pattern grants both: whoever has excepted `sys/*` from `*` has not meant to grant `team/sys/*`.
+/// Returns the rule that refuses the same administrative request in a namespace above: a `deny`, or an exception to one that
+/// grants too little. Whoever has excepted `sys/*` from `*` has not meant to grant `team/sys/*`.
 pub fn find_ancestor_denial(
     acl: &Acl,
-    aliases: MountAliases,
     operation: Operation,
     path: &str,
     caseless: &[usize],
+    needs_sudo: bool,
+) -> Option<MergedRule> {
+    find_in_ancestors(acl, operation, path, caseless, |rules, ancestor, caseless_there| {
+        let requested = lowercase_segments(&acl.with_prefix(path), &acl.shift_segments(caseless)).to_string();
+        let other = format!("{ancestor}{path}");
+        find_denial(rules, operation, &other, caseless_there, &requested).or_else(|| {
+            let (rules, other) = rules.ignoring_case(&other, caseless_there);
+            let rule = rules.merged_rule(&other, operation)?;
+            let mut needed =
+                Capability::for_operation(operation).into_iter().chain(needs_sudo.then_some(Capability::Sudo));
+            let is_granted = needed.all(|capability| rule.capabilities.has(capability));
+            (!is_granted && rules.has_denying_pattern(&other)).then_some(rule)
+        })
+    })
+}
+
+/// Calls `find` for each namespace above in which the same pattern grants an administrative path. It gets the rules without a
+/// prefix, the path of that namespace, and the segments that ignore case there.
+fn find_in_ancestors(
+    acl: &Acl,
+    operation: Operation,
+    path: &str,
+    caseless: &[usize],
+    find: impl Fn(&Acl, &str, &[usize]) -> Option<MergedRule>,
 ) -> Option<MergedRule> {
     let is_administrative = || ["sys/", "auth/", "identity/"].iter().any(|folder| path.starts_with(folder));
     let rules = acl.unprefixed().filter(|_| operation != Operation::Help && is_administrative())?;
-    let own = acl.with_prefix(path);
-    let requested = lowercase_segments(&own, &acl.shift_segments(caseless));
-    let mut ancestor = String::new();
+    let (own, mut end) = (acl.with_prefix(path), 0);
     acl.prefix().split_inclusive('/').enumerate().find_map(|(depth, name)| {
-        let other = format!("{ancestor}{path}");
-        let aliases = MountAliases { mount_bytes: ancestor.len() + aliases.mount_bytes, ..aliases };
-        ancestor.push_str(name);
-        if !rules.rule_matches(&own, operation, &other) {
-            return None;
-        }
-        let caseless: Vec<usize> = caseless.iter().map(|at| at + depth).collect();
-        find_denial(rules, operation, &other, &caseless, &requested)
-            .or_else(|| find_primary_denial(rules, aliases, operation, &other, &caseless))
+        let ancestor = &acl.prefix()[..end];
+        end += name.len();
+        rules.rule_matches(&own, operation, &format!("{ancestor}{path}")).then_some(())?;
+        find(rules, ancestor, &Vec::from_iter(caseless.iter().map(|at| at + depth)))
     })
 }
 
 /// Returns the rule that denies `other`, which is another path of an object that a request to `requested` uses.
 ///
 /// A pattern that matches both paths does not count: the priority of rules has already decided whether it denies
-/// `requested`. So a policy can still deny a whole mount except for one path.
+/// `requested`. So a policy can still deny a whole mount except for one path. The namespaces above count as in
+/// [`find_ancestor_denial`].
 pub fn find_denial(
     acl: &Acl,
     operation: Operation,
@@ -346,6 +363,12 @@ pub fn find_denial(
 ) -> Option<MergedRule> {
     if !acl.has_denials() {
         return None;
+    }
+    let above = find_in_ancestors(acl, operation, other, caseless, |rules, ancestor, caseless| {
+        find_denial(rules, operation, &format!("{ancestor}{other}"), caseless, &format!("{ancestor}{requested}"))
+    });
+    if above.is_some() {
+        return above;
     }
     let (rules, other) = acl.ignoring_case(other, caseless);
     let bare = other.strip_suffix('/').filter(|_| !operation.lists());

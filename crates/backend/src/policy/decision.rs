@@ -136,7 +136,13 @@ impl Acl {
         aliases: MountAliases,
     ) -> Option<MergedRule> {
         if !matches!(terms.access, AccessRule::AnyToken | AccessRule::Open)
-            && let Some(rule) = find_ancestor_denial(self, aliases, request.operation, request.path, terms.caseless)
+            && let Some(rule) = find_ancestor_denial(
+                self,
+                request.operation,
+                request.path,
+                terms.caseless,
+                terms.access == AccessRule::Sudo,
+            )
         {
             return Some(rule);
         }

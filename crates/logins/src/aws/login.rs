@@ -46,7 +46,11 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
     let metadata: BTreeMap<String, String> = wanted.map(|(name, text)| (name.to_string(), text.to_string())).collect();
     // The metadata of a shared alias fills the templates of all callers' tokens.
     let mut of_alias = metadata.clone();
-    of_alias.retain(|key, _| alias != role.role_id || role.is_same_for_all_callers(key, &identity.account));
+    of_alias.retain(|key, _| match alias == role.role_id {
+        true => role.is_same_for_all_callers(key, &identity.account),
+        // The sessions of an IAM role differ only in their ARN.
+        false => key != "client_arn" || alias == identity.arn || !identity.arn.contains(":assumed-role/"),
+    });
     let mut remembered: BTreeMap<String, String> = [
         ("role".to_string(), name),
         ("canonical_arn".to_string(), principal.canonical),

@@ -278,6 +278,14 @@ async fn a_signed_url_logs_in_and_the_alias_can_be_the_canonical_arn() {
     assert_eq!(web.take_requests()[0].line, format!("GET /?{query}"));
     assert_eq!(mount.login("login", get(&query, &server)).unwrap().alias.unwrap().name, "arn:aws:iam::1:role/web");
 
+    for (kind, has_session) in [("canonical_arn", false), ("unique_id", false), ("full_arn", true)] {
+        let answer = mount.external_reply.take();
+        mount.update("config/identity", json!({ "iam_alias": kind, "iam_metadata": "account_id,client_arn" })).unwrap();
+        mount.external_reply = answer;
+        let alias = mount.login("login", get(&query, &server)).unwrap().alias.unwrap();
+        assert_eq!(alias.metadata.contains_key("client_arn"), has_session, "{kind}");
+    }
+
     mount.update("config/identity", json!({ "iam_alias": "role_id" })).unwrap();
     for (other, is_shared) in [("arn:aws:iam::1:role/db", true), ("arn:aws:iam::2:role/web", false)] {
         let answer = mount.external_reply.take();

@@ -15,6 +15,7 @@ use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::aliases::{find_ancestor_denial, find_primary_denial};
+use holdfast_backend::policy::{Acl, Capability};
 use holdfast_backend::token::Entry;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_node::identity::resolve::Identity;
@@ -149,17 +150,29 @@ async fn build_response(
             None => lacks_second_factor(core, unsealed, &namespace, entry, &identity).await?,
         };
         refusals.insert(namespace.id().number(), is_refused);
-        let is_denied = is_refused
-            || find_primary_denial(&acl, aliases, Operation::List, path, &caseless).is_some()
-            || find_ancestor_denial(&acl, aliases, Operation::List, path, &caseless).is_some();
-        let (rules, path) = acl.ignoring_case(path, &caseless);
-        let capabilities = if is_denied { json!(["deny"]) } else { json!(rules.capabilities(&path)) };
+        let is_denied = is_refused || find_primary_denial(&acl, aliases, Operation::List, path, &caseless).is_some();
+        let capabilities = if is_denied { Vec::new() } else { usable_capabilities(&acl, path, &caseless) };
+        let capabilities = if capabilities.is_empty() { json!(["deny"]) } else { json!(capabilities) };
         if paths.len() == 1 {
             data.insert("capabilities".into(), capabilities.clone());
         }
         data.insert(given.clone(), capabilities);
     }
     Ok(Response { data: Some(data), ..Response::default() }.with_top_level_data())
+}
+
+/// Returns the capabilities at a path, without those that the rules for a namespace above take away.
+fn usable_capabilities(acl: &Acl, path: &str, caseless: &[usize]) -> Vec<&'static str> {
+    use Operation::{Create, Delete, List, Patch, Read, Scan, Update};
+    let (rules, spelled) = acl.ignoring_case(path, caseless);
+    let mut names = rules.capabilities(&spelled);
+    for operation in [Create, Delete, List, Patch, Read, Scan, Update] {
+        if let Some(rule) = find_ancestor_denial(acl, operation, path, caseless, false) {
+            let lost = Capability::for_operation(operation).map(Capability::name);
+            names.retain(|name| Some(*name) != lost && !rule.capabilities.has(Capability::Deny));
+        }
+    }
+    names
 }
 
 /// Returns whether an enforcement refuses all requests of a member from above in this namespace.
