@@ -16,7 +16,7 @@ use crate::support::local::LocalNode;
 /// 4 % above the counts of an optimised build, because the optimiser removes some. Lower them when you have saved more.
 /// 64 KiB of each are the parser's room for headers, which stays untouched.
 const RECORDED: [(&str, usize, usize); 4] =
-    [("KV write", 272, 142_000), ("KV read", 137, 120_000), ("new token", 318, 141_000), ("encryption", 152, 124_000)];
+    [("KV write", 272, 142_000), ("KV read", 120, 120_000), ("new token", 318, 141_000), ("encryption", 134, 124_000)];
 
 /// A count that is further below its figure would hide a later rise.
 const SLACK_PERCENT: usize = 10;
