@@ -65,6 +65,16 @@ pub(super) struct Cost {
 
 /// Runs a test with a new node. All its tasks end with the test.
 pub(super) fn with_server<T>(test: impl AsyncFnOnce(Server) -> T) -> T {
+    with_limits(&LIMITS, test)
+}
+
+/// Like [`with_server`], but one answer lists all tokens of a tenant. They come in random order, so a part of one tenant's
+/// tokens would not compare with a part of another's.
+pub(super) fn with_whole_lists<T>(test: impl AsyncFnOnce(Server) -> T) -> T {
+    with_limits(&Limits { scan_page: 100, ..LIMITS }, test)
+}
+
+fn with_limits<T>(limits: &'static Limits, test: impl AsyncFnOnce(Server) -> T) -> T {
     let threads = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build();
     threads.expect("a runtime").block_on(Box::pin(async {
         let real = Runtime::real();
@@ -74,7 +84,7 @@ pub(super) fn with_server<T>(test: impl AsyncFnOnce(Server) -> T) -> T {
             clock: Clock::new(PausedClock(Instant::now())),
             entropy: Entropy::seeded_u64(1),
             offload: Offload::new(OneThread),
-            limits: &LIMITS,
+            limits,
             ..real
         };
         // A checkpoint would copy the state, which is in memory here.

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::super::{MountedEndpoint, NAME};
 use super::fillers::{Filling, Shape};
-use super::gauge::{enable_audit, measure, with_server};
+use super::gauge::{enable_audit, measure, with_whole_lists};
 use super::{Faults, Tenant, fill_rows};
 
 /// Ten times the input may cost this many times as much. A product of two lists costs a hundred times as much.
@@ -82,7 +82,7 @@ fn check_requests(shape: Shape) {
 
 fn measure_requests(rows: &[(MountedEndpoint, Filling)]) -> Faults {
     let (mut faults, mut served) = (Faults::default(), 0);
-    with_server(async |mut server| {
+    with_whole_lists(async |mut server| {
         let tenants = [Tenant::create(&mut server, "tenth").await, Tenant::create(&mut server, "full").await];
         enable_audit(&server).await;
         let mut strangers = Vec::new();
