@@ -22,7 +22,8 @@ impl Driver {
             return wrong(format!("the first secret is {secret}, and its role is {role}"));
         }
         // Other loads create and revoke tokens, so a listed one may be gone before it is looked up.
-        if self.access.is_some() || self.lease_workload.is_some() || self.objects.is_some() {
+        let has_clients = self.subscribers.is_some() || self.requesters.is_some();
+        if has_clients || self.access.is_some() || self.lease_workload.is_some() || self.objects.is_some() {
             return Ok(());
         }
         let accessors = self.read_data(node, "auth/token/accessors?list=true").await?;
