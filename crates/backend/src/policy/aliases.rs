@@ -307,7 +307,7 @@ pub fn find_primary_denial(
 }
 
 /// Returns the rule that refuses the same administrative request in a namespace above: a `deny`, or an exception to one that
-/// grants too little. Whoever has excepted `sys/*` from `*` has not meant to grant `team/sys/*`.
+/// grants too little. A policy that excepts `sys/*` from `*` must not grant `team/sys/*`.
 pub fn find_ancestor_denial(
     acl: &Acl,
     operation: Operation,
