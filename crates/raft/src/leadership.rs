@@ -1,9 +1,10 @@
-//! Leadership. An unfit node starts an election only if no fit node does. An unfit leader hands leadership over as
+//! Leadership. An unfit node starts an election only if no better one does. An unfit leader hands leadership over as
 //! soon as it can. A leader steps down only for a voter that has the whole log (protocol.md, section 4).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use openraft::ServerState;
 use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -12,13 +13,14 @@ use openraft::impls::leader_id_std::LeaderId;
 use crate::Raft;
 use crate::conditions::{NodeCondition, Rank};
 use crate::leader_silences::LeaderSilences;
+use crate::survivors::query_log_end;
 use crate::transport::wire::Ballot;
 use crate::transport::{MessageKind, PeerStatus};
 use crate::types::{Incarnation, Vote};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::LogThrottle;
 
-/// Number of election timeouts without a leader after which an unfit node starts an election although fit voters are
+/// Number of election timeouts without a leader after which an unfit node starts an election although a better candidate is
 /// connected.
 const UNFIT_PATIENCE: u32 = 6;
 
@@ -211,7 +213,7 @@ impl Raft {
         self.inner().fit.load(Ordering::SeqCst) && !self.is_condition_reported(NodeCondition::WrongClock)
     }
 
-    fn is_log_stuck(&self) -> bool {
+    pub(crate) fn is_log_stuck(&self) -> bool {
         self.inner().log.current_io_duration() > self.inner().options.timing.max_leaderless_time()
     }
 
@@ -253,7 +255,7 @@ impl Raft {
                 // A leader without a quorum returns before the delay ends, and this node alone may have its last entries.
                 let now = self.inner().runtime.clock.boot();
                 let lacks_quorum = silences.is_repeated(now, leaderless, timing.max_leaderless_time());
-                if lacks_quorum || leaderless > self.election_delay(turn) {
+                if lacks_quorum || self.is_election_due(leaderless, turn).await {
                     silences = LeaderSilences::default();
                     if stood.allows(&self.inner().runtime.clock, "") {
                         let is_sealed = self.transport().conditions().contains(NodeCondition::Sealed);
@@ -300,22 +302,34 @@ impl Raft {
         }
     }
 
-    fn election_delay(&self, turn: Duration) -> Duration {
+    async fn is_election_due(&self, leaderless: Duration, turn: Duration) -> bool {
         let timeout = self.inner().options.timing.max_leaderless_time();
-        let own = self.inner().identity.incarnation();
-        let peers = self.inner().transport.peers();
-        let fit_is_near =
-            self.members().iter().filter(|member| member.voter && member.incarnation != own).any(|member| {
-                peers.iter().any(|peer| peer.incarnation == member.incarnation && peer.connected && peer.fit)
-            });
-        // A fit node with a wrong clock would serve, so it leaves only the first election to the others.
-        let defers = fit_is_near && !self.inner().fit.load(Ordering::SeqCst);
-        // A sole voter need not wait for others.
-        match (defers, self.is_alone()) {
-            (_, true) => Duration::ZERO,
-            (false, _) => timeout + turn,
-            (true, _) => timeout * UNFIT_PATIENCE + turn,
+        if self.is_alone() || leaderless > timeout * UNFIT_PATIENCE + turn {
+            return true;
         }
+        // A fit node with a wrong clock would serve, so it leaves only the first election to the others.
+        leaderless > timeout + turn && (self.inner().fit.load(Ordering::SeqCst) || !self.has_better_candidate().await)
+    }
+
+    /// Returns whether a connected voter has a later log than this unfit node, or is fit and has an equal one.
+    ///
+    /// Raft lets a shorter log win if a majority has nothing later. But after a crash, no node may remember what a
+    /// rolled-back voter has acknowledged, and then only the latest log has all acknowledged writes.
+    async fn has_better_candidate(&self) -> bool {
+        let (own_end, members) = (self.inner().log.last(), self.members());
+        let deadline = self.inner().options.timing.heartbeat * 2;
+        let mut voters = self.transport().peers();
+        voters.retain(|peer| {
+            peer.connected
+                && peer.can_write()
+                && members.iter().any(|member| member.voter && member.incarnation == peer.incarnation)
+        });
+        let questions = voters.iter().map(|peer| query_log_end(self.transport(), peer.incarnation, deadline));
+        let replies = join_all(questions).await;
+        voters
+            .iter()
+            .zip(replies)
+            .any(|(peer, reply)| (reply.map_or(own_end, |it| it.end), peer.fit) > (own_end, false))
     }
 }
 
@@ -326,7 +340,7 @@ mod tests {
     use crate::conditions::Conditions;
     #[cfg(feature = "mutants")]
     use crate::error::ProposeError;
-    use crate::testing::{cluster, seeded_cluster, setup, wait_until};
+    use crate::testing::{POLL, cluster, seeded_cluster, setup, wait_until};
     use holdfast_base::runtime::Runtime;
     use holdfast_base::runtime::mem_disk::MemDisk;
 
@@ -407,13 +421,11 @@ mod tests {
     async fn one_fit_voter_makes_an_unfit_node_wait_longer() {
         let [a, _b, c] = cluster().await;
         let timeout = c.setup.options.timing.max_leaderless_time();
-        assert!(
-            c.raft.election_delay(Duration::ZERO) >= timeout * UNFIT_PATIENCE,
-            "{:?}",
-            c.raft.election_delay(Duration::ZERO)
-        );
+        assert!(!c.raft.is_election_due(timeout * UNFIT_PATIENCE, Duration::ZERO).await);
+        assert!(c.raft.is_election_due(timeout * (UNFIT_PATIENCE + 1), Duration::ZERO).await);
         a.raft.set_leader_eligibility(false, true);
-        wait_until("it waits less when no voter is fit", || c.raft.election_delay(Duration::ZERO) < timeout * 2).await;
+        wait_until("no voter is fit", || c.raft.transport().peers().iter().all(|peer| !peer.fit)).await;
+        assert!(c.raft.is_election_due(timeout + POLL, Duration::ZERO).await, "it waits less");
     }
 
     #[tokio::test(start_paused = true)]
@@ -422,7 +434,32 @@ mod tests {
         c.raft.set_leader_eligibility(true, true);
         c.raft.report_condition(NodeCondition::WrongClock, true);
         assert!(!c.raft.stands_at_once());
-        assert_eq!(c.raft.election_delay(Duration::ZERO), c.setup.options.timing.max_leaderless_time());
+        let timeout = c.setup.options.timing.max_leaderless_time();
+        assert!(!c.raft.is_election_due(timeout, Duration::ZERO).await);
+        assert!(c.raft.is_election_due(timeout + POLL, Duration::ZERO).await);
+    }
+
+    /// The other voters cannot prove that they have never acknowledged the last entry.
+    #[tokio::test(start_paused = true)]
+    async fn the_latest_log_leads_after_a_start_of_all_voters() {
+        for seed in 0..12 {
+            let voters = seeded_cluster::<3>(seed).await;
+            let [a, b, c] = &voters;
+            b.raft.stop().await;
+            c.raft.stop().await;
+            tokio::time::timeout(POLL * 10, a.raft.propose(CommandBody::Noop)).await.expect_err("there is no quorum");
+            assert!(a.raft.inner().log.last() > b.raft.inner().log.last());
+            a.raft.stop().await;
+            let mut rafts = Vec::new();
+            for voter in &voters {
+                rafts.push(Raft::start(&voter.runtime, voter.setup.clone()).await.unwrap());
+            }
+            wait_until("a node leads", || rafts.iter().any(Raft::is_leader)).await;
+            assert!(rafts[0].is_leader(), "seed {seed}");
+            for raft in &rafts {
+                raft.stop().await;
+            }
+        }
     }
 
     /// After a power cut, all nodes start at the same moment.

@@ -8,8 +8,8 @@
 //! | [`barrier`] | transactions over the replicated state, and encryption at rest |
 //! | `golden` | known bytes of the formats, for tests |
 //! | `start` | starts and stops a node, and connects its parts |
-//! | [`restore`], [`undo`], [`recover`], `survivors`, `peers_file` | replace the state or the membership on an operator's request |
-//! | [`Raft`], [`node`], `gate`, `group`, `membership`, [`leadership`], `failover`, `leader_health`, `leader_silences`, `own_conditions`, [`read_index`], `read_batcher`, [`divergence`], `version_raise`, `log_retention`, [`log_steps`], `checkpoint`, [`scratch`], [`observer`] | the running Raft: proposals, reads, leadership and membership |
+//! | [`restore`], [`undo`], [`recover`], `peers_file` | replace the state or the membership on an operator's request |
+//! | [`Raft`], [`node`], `gate`, `group`, `membership`, [`leadership`], `failover`, `survivors`, `leader_health`, `leader_silences`, `own_conditions`, [`read_index`], `read_batcher`, [`divergence`], `version_raise`, `log_retention`, [`log_steps`], `checkpoint`, [`scratch`], [`observer`] | the running Raft: proposals, reads, leadership and membership |
 //! | [`data_dir`], `trace_events` | opens log, state and identity together |
 //! | [`transport`], [`address_book`], [`join`], [`identity`] | who this node is, and its connections to the other members |
 //! | [`log`], [`state`], [`state_machine`], [`snapshot`], [`lineage`] | the log and the state on disk |

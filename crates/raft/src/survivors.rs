@@ -99,6 +99,11 @@ pub(crate) fn serve_log_end(transport: &Transport, log: &Log, recovers: bool) {
     );
 }
 
+pub(crate) async fn query_log_end(transport: &Transport, node: Incarnation, deadline: Duration) -> Option<PeerReply> {
+    let answer = transport.call(node, MessageKind::LogEnd, Bytes::new(), deadline).await.ok()?;
+    postcard::from_bytes(&answer).ok()
+}
+
 impl Search<'_> {
     /// Asks until a quorum has answered, or until further waiting is useless.
     pub(crate) async fn run(&self, clock: &Clock) -> Survivors {
@@ -115,7 +120,7 @@ impl Search<'_> {
             let (answers_before, has_targets) = (survivors.replies.len(), !self.host.is_searching());
             self.greet_addresses(&mut survivors).await;
             let silent = self.silent(&survivors);
-            let replies = join_all(silent.iter().map(|id| self.query_log_end(*id))).await;
+            let replies = join_all(silent.iter().map(|id| query_log_end(self.transport, *id, DEADLINE))).await;
             survivors.replies.extend(silent.into_iter().zip(replies).filter_map(|(id, reply)| Some((id, reply?))));
             if survivors.replies.len() > answers_before || !has_targets {
                 last_answer = clock.boot();
@@ -197,11 +202,6 @@ impl Search<'_> {
 
     /// A node that was removed earlier may still run at a target. Its log is not longer than this one.
     async fn may_be_ahead(&self, node: Incarnation) -> bool {
-        self.query_log_end(node).await.is_none_or(|reply| reply.end > self.end)
-    }
-
-    async fn query_log_end(&self, node: Incarnation) -> Option<PeerReply> {
-        let answer = self.transport.call(node, MessageKind::LogEnd, Bytes::new(), DEADLINE).await.ok()?;
-        postcard::from_bytes(&answer).ok()
+        query_log_end(self.transport, node, DEADLINE).await.is_none_or(|reply| reply.end > self.end)
     }
 }
