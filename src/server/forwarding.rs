@@ -146,7 +146,7 @@ async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<
         return Err(Error::TooLarge);
     }
     let decode = |bytes: bytes::Bytes| offload.compute(bytes.len(), move || ForwardedRequest::decode(&bytes));
-    let (mut wait, mut guesses) = (ElectionWait::begin(core), 0..);
+    let mut wait = ElectionWait::begin(core);
     loop {
         let asked = tokio::time::Instant::now();
         let own = raft.identity().incarnation();
@@ -158,9 +158,7 @@ async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<
                 Ok(response) => return Ok(holdfast_http::response::buffered_reply(response, &id).await),
                 Err(error) => return Err(error),
             }
-        } else if let Some(leader) =
-            raft.leader().or_else(|| guess_leader(raft, guesses.next()?)).filter(|leader| *leader != own)
-        {
+        } else if let Some(leader) = raft.likely_leader().filter(|leader| *leader != own) {
             let call = raft.transport().call(leader, MessageKind::Forward, bytes.clone(), limits::FORWARD_DEADLINE);
             // The connection to a silent leader lasts longer than the election. A write keeps waiting for its outcome.
             let may_abandon = async {
@@ -208,18 +206,6 @@ async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<
             ));
         }
     }
-}
-
-/// Returns the members that may lead, one for each `turn`, if this node's log hangs. It then cannot save the vote for a new
-/// leader, and so learns of none. A member that is not active declines the request.
-fn guess_leader(raft: &Raft, turn: usize) -> Option<Incarnation> {
-    let patience = raft.timing().max_leaderless_time();
-    if raft.current_io_duration() <= patience {
-        return None;
-    }
-    let mut peers = raft.transport().peers();
-    peers.retain(|peer| peer.connected && peer.fit && peer.is_recent(patience));
-    Some(peers.get(turn.checked_rem(peers.len())?)?.incarnation)
 }
 
 /// Waits until `leader` is silent and another node leads. A leader that has handed over still answers its requests.

@@ -84,6 +84,11 @@ impl Raft {
         self.0.openraft.metrics().borrow_watched().current_leader
     }
 
+    /// Like [`Raft::leader`], but also on a node whose log hangs, so that it cannot save its vote for a new leader.
+    pub fn likely_leader(&self) -> Option<Incarnation> {
+        self.leader().or_else(|| self.0.served.newest_leader().filter(|_| self.is_log_stuck()))
+    }
+
     /// Returns the current term, the last log index and the applied index.
     pub fn term_and_indexes(&self) -> (u64, u64, u64) {
         let metrics = self.0.openraft.metrics();

@@ -17,7 +17,7 @@ use super::snapshot::{BeginReply, BeginRequest, ChunkRequest, FinishRequest, Sna
 use super::wire::{AppendReply, Ballot};
 use super::{Handler, MessageKind, PeerInfo, Transport};
 use crate::log::Log;
-use crate::types::{LogId, TypeConfig, Vote};
+use crate::types::{Incarnation, LogId, TypeConfig, Vote};
 use holdfast_base::runtime::Clock;
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::delay::hold_point;
@@ -34,6 +34,7 @@ pub struct RpcActivity(Arc<RpcCounters>);
 struct RpcCounters {
     last_append_nanos: AtomicU64,
     newest_leader_term: AtomicU64,
+    newest_leader: AtomicU64,
 }
 
 impl RpcActivity {
@@ -58,8 +59,15 @@ impl RpcActivity {
         self.0.newest_leader_term.load(Ordering::Acquire)
     }
 
+    /// Returns the sender of that AppendEntries. Just after a new term has begun, it can be the previous leader.
+    pub(crate) fn newest_leader(&self) -> Option<Incarnation> {
+        Some(self.0.newest_leader.load(Ordering::Acquire)).filter(|_| self.newest_leader_term() > 0)
+    }
+
     fn record_leader(&self, vote: &Vote) {
-        self.0.newest_leader_term.fetch_max(vote.leader_id.term, Ordering::AcqRel);
+        if self.0.newest_leader_term.fetch_max(vote.leader_id.term, Ordering::AcqRel) <= vote.leader_id.term {
+            self.0.newest_leader.store(vote.leader_id.voted_for, Ordering::Release);
+        }
     }
 }
 
