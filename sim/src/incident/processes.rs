@@ -88,8 +88,10 @@ fn downtime(
     // The peers may have seen a start after this journal was collected.
     let to = absence.filter(|_| next.is_none()).map_or(to, |absence| absence.to);
     let to = if next.is_none() { to.max(last + node.silence + SECOND).min(cluster_journal.period.to) } else { to };
-    // A release before 0.3.0 runs without a journal.
-    let to = first_return(cluster_journal, node, last).filter(|at| *at < to - 2 * SECOND).unwrap_or(to);
+    // A release before 0.3.0 runs without a journal. But the peers also see a process that fails late in its start.
+    let has_failed_start = node.failed_starts.values().any(|record| (last..to).contains(&record.time_ms));
+    let unrecorded_start = first_return(cluster_journal, node, last).filter(|_| !has_failed_start);
+    let to = unrecorded_start.filter(|at| *at < to - 2 * SECOND).unwrap_or(to);
     if let Some((at, _)) = process.events().find(|(_, event)| matches!(event, Event::Stopping)) {
         return Some((FaultKind::Stopped, Period::new(at, to)));
     }

@@ -192,6 +192,27 @@ fn a_setting_without_a_read_of_its_own_is_a_change() {
 }
 
 #[test]
+fn a_failed_start_does_not_end_a_downtime() {
+    let mut bundle = record_fault(r#"{ do = "crash", who = "n3" }"#, r#"{ do = "start", who = "n3" }"#);
+    let timeline =
+        |bundle: &Bundle| Reproduction::run(&bundle.encode(), "--draft-only").report()["real"]["faults"].take();
+    let expected = timeline(&bundle);
+    assert!(expected.as_array().is_some_and(|faults| faults.len() == 1), "{expected}");
+    let mut failed_at = 0;
+    for journal in bundle.journals.iter_mut().filter(|journal| journal.node_id != "n3") {
+        let at = journal.records.iter().rposition(|it| matches!(it.event, Event::PeerLost { .. })).unwrap();
+        let loss = journal.records[at].clone();
+        let contact = [Event::PeerFound { peer: "n3".into() }, Event::PeerLost { peer: "n3".into(), silent_ms: None }];
+        journal.records.splice(at + 1..at + 1, contact.map(|event| Record { event, ..loss.clone() }));
+        failed_at = loss.time_ms;
+    }
+    let event = Event::StartFailed { part: "listener".into(), reason: "address_in_use".into() };
+    let own = bundle.journals.iter_mut().find(|journal| journal.node_id == "n3").unwrap();
+    own.records.push(Record { process: 1, time_ms: failed_at, uptime_ms: 0, event });
+    assert_eq!(timeline(&bundle), expected);
+}
+
+#[test]
 fn a_blocked_port_is_told_and_reproduced() {
     let bundle = record_fault(r#"{ do = "block-port", who = "leader" }"#, r#"{ do = "heal-links" }"#);
     let run = Reproduction::run(&bundle.encode(), "--no-alternatives");
