@@ -231,8 +231,8 @@ fn possible_orders(
     use Part::{Answered, LeftOut, Unanswered};
     let is_service_fault = matches!(disturbance, Disturbance::LostAnswer | Disturbance::Outage);
     let request_parts: &[Part] = match status {
-        // Clients get the error of a service as a refusal.
-        400..500 if is_service_fault && has_service => &[LeftOut, Unanswered, Answered],
+        // Clients get the error of a service as a refusal, which must have no effect.
+        400..500 if is_service_fault && has_service => &[LeftOut, Answered],
         // The request may lose its settings between two calls.
         400..500 if has_service && matches!(disturbance, Disturbance::DisableMount | Disturbance::DeleteNamespace) => {
             &[Answered, LeftOut]
@@ -291,5 +291,7 @@ mod tests {
         assert_eq!(parts(500, Disturbance::Rival(0)), [Part::Answered]);
         assert_eq!(parts(503, Disturbance::LostAnswer), [Part::LeftOut]);
         assert_eq!(parts(204, Disturbance::PowerCut), [Part::Answered]);
+        let after_refusal = possible_orders((400, None), Disturbance::Outage, point, true);
+        assert!(after_refusal.iter().all(|order| order.request != Part::Unanswered));
     }
 }
