@@ -28,6 +28,12 @@ pub(super) async fn check_seal_services(
                 continue;
             }
         };
+        if service.awaits_key().await.unwrap_or(false) {
+            let remedy =
+                "`operator init` or `operator change-seal` creates it; if the cluster uses it already, restore it";
+            report.warning("seal", format!("{name} has no key yet"), remedy);
+            continue;
+        }
         match kms::probe(&*service, &runtime.entropy).await {
             Ok(key) => report.success("seal", format!("{name} can encrypt and decrypt with {key}")),
             Err(error) => report.failure(

@@ -174,12 +174,16 @@ fn generated_keys_replace_each_other() {
     assert_contains_all(&failing_init(&cluster.nodes[0]), &["the token has no key", "first"]);
     rewrite(&cluster, "key_label", "generate_key = true\n  key_label");
     restart_all(&mut cluster);
+    for _ in 0..2 {
+        assert_contains_all(&hsm.diagnose(&cluster.nodes[0]), &["has no key yet"]);
+    }
     init(&mut cluster);
     wait_for_backend(&cluster.nodes[0], "aes-gcm:first:");
 
     // The node starts with the old key, which the stanza no longer names.
     rewrite(&cluster, "\"first\"", "\"second\"\n  key_id = \"0x02\"\n  mechanism = 0x0009\n  rsa_oaep_hash = \"sha1\"");
     restart_all(&mut cluster);
+    cluster.nodes[0].wait_for_log(&["the token has no key", "second"]);
     change_seal(&cluster).ok();
     wait_for_backend(&cluster.nodes[0], "rsa-oaep-sha1:second:02");
     rewrite(&cluster, "generate_key = true", "");

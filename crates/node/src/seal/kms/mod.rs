@@ -70,6 +70,16 @@ pub trait Kms: Send + Sync + 'static {
         self.key_id()
     }
 
+    /// Returns whether the key is missing, and the configuration allows [`Kms::create_missing_key`] to create it.
+    fn awaits_key(&self) -> BoxFuture<'_, Result<bool, KmsError>> {
+        Box::pin(std::future::ready(Ok(false)))
+    }
+
+    /// Only an init or a change of the seal calls this: a key that a check has created would hide the loss of the right one.
+    fn create_missing_key(&self) -> BoxFuture<'_, Result<(), KmsError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Describes the service's own cluster, if it speaks the Vault API.
     fn target(&self) -> BoxFuture<'_, Result<TargetCluster, KmsError>> {
         Box::pin(std::future::ready(Ok(TargetCluster::default())))

@@ -56,6 +56,14 @@ impl<K: Kms> Kms for Retrying<K> {
         Box::pin(with_retries(move || self.0.unwrap_foreign(key_id, blob)))
     }
 
+    fn awaits_key(&self) -> BoxFuture<'_, Result<bool, KmsError>> {
+        Box::pin(with_retries(|| self.0.awaits_key()))
+    }
+
+    fn create_missing_key(&self) -> BoxFuture<'_, Result<(), KmsError>> {
+        Box::pin(with_retries(|| self.0.create_missing_key()))
+    }
+
     fn target(&self) -> BoxFuture<'_, Result<TargetCluster, KmsError>> {
         Box::pin(with_retries(|| self.0.target()))
     }

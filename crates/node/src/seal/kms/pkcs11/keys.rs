@@ -36,7 +36,7 @@ pub(super) fn encrypt(
     associated: &[u8],
     plain: &[u8],
 ) -> Result<(Algorithm, KeyName, Vec<u8>), KmsError> {
-    let (algorithm, name, handle) = choose_key(session, options, entropy)?;
+    let (algorithm, name, handle) = choose_key(session, options)?.ok_or_else(|| missing_key_error(&options.key))?;
     let key = TokenKey { session, name: &name, algorithm, handle };
     let ciphertext = key.encrypt(options.encrypts_locally, entropy, associated, plain)?;
     Ok((algorithm, name, ciphertext))
@@ -147,11 +147,7 @@ fn split_nonce(blob: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// Several nodes may have generated a key at the same time. All of them then choose the one with the lowest id, and its
 /// name has that id, so that an operator can tell which key to keep.
-fn choose_key(
-    session: &Session,
-    options: &HsmOptions,
-    entropy: &Entropy,
-) -> Result<(Algorithm, KeyName, ObjectHandle), KmsError> {
+fn choose_key(session: &Session, options: &HsmOptions) -> Result<Option<(Algorithm, KeyName, ObjectHandle)>, KmsError> {
     let name = &options.key;
     for algorithm in &options.algorithms {
         let mut keys = Vec::new();
@@ -162,17 +158,26 @@ fn choose_key(
             return Err(KmsError::configuration(format!("the token has several keys {}: add key_id", describe(name))));
         }
         if let Some((id, handle)) = keys.into_iter().min_by(|one, other| one.0.cmp(&other.0)) {
-            return Ok((*algorithm, KeyName { id, ..name.clone() }, handle));
+            return Ok(Some((*algorithm, KeyName { id, ..name.clone() }, handle)));
         }
     }
-    let algorithm = options.algorithms.first().filter(|_| options.generates_key);
-    let (algorithm, mut name) = (*algorithm.ok_or_else(|| missing_key_error(name))?, name.clone());
+    Ok(None)
+}
+
+pub(super) fn is_missing(session: &Session, options: &HsmOptions) -> Result<bool, KmsError> {
+    Ok(choose_key(session, options)?.is_none())
+}
+
+pub(super) fn create_if_missing(session: &Session, options: &HsmOptions, entropy: &Entropy) -> Result<(), KmsError> {
+    let is_missing = is_missing(session, options)?;
+    let Some(algorithm) = options.algorithms.first().filter(|_| is_missing) else { return Ok(()) };
+    let mut name = options.key.clone();
     if name.id.is_empty() {
         name.id = [GENERATED_ID, &entropy.bytes::<8>()].concat();
     }
-    let handle = generate_key(session, &name, algorithm)?;
-    tracing::warn!("seal: created the key {} in the HSM: back it up, and remove generate_key", describe(&name));
-    Ok((algorithm, name, handle))
+    generate_key(session, &name, *algorithm)?;
+    tracing::warn!("seal: created the key {} in the HSM: back it up", describe(&name));
+    Ok(())
 }
 
 /// Returns the id of a key if a node has chosen it.

@@ -82,6 +82,20 @@ impl Kms for Hsm {
         })
     }
 
+    fn awaits_key(&self) -> BoxFuture<'_, Result<bool, KmsError>> {
+        Box::pin(async move { Ok(self.options.generates_key && self.with_session(keys::is_missing).await?) })
+    }
+
+    fn create_missing_key(&self) -> BoxFuture<'_, Result<(), KmsError>> {
+        Box::pin(async move {
+            if !self.options.generates_key {
+                return Ok(());
+            }
+            let entropy = self.runtime.entropy.clone();
+            self.with_session(move |session, options| keys::create_if_missing(session, options, &entropy)).await
+        })
+    }
+
     /// The PIN gives access to all keys of the token. Another key may belong to another cluster, or be an RSA key whose
     /// public part everybody knows.
     fn check_offered_key<'a>(&'a self, key_id: &'a str) -> BoxFuture<'a, Result<(), KmsError>> {
