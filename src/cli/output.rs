@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -56,29 +58,55 @@ impl Format {
     }
 }
 
-/// Prints a line to standard output. A closed standard output is not an error.
+/// The first error of standard output.
+static WRITE_ERROR: OnceLock<std::io::Error> = OnceLock::new();
+
+static IS_ONLY_COPY: AtomicBool = AtomicBool::new(false);
+
 pub fn print_line(text: &str) {
-    let stdout = std::io::stdout();
-    let text = if stdout.is_terminal() { strip_control_chars(text) } else { text.into() };
-    let _ = writeln!(stdout.lock(), "{text}");
+    print_text(&format!("{text}\n"));
 }
 
-/// Prints the content of a file. A file that is cut short, as on a full disk, is a failure.
-pub fn print_file(text: &str) -> Outcome {
-    let mut stdout = std::io::stdout().lock();
-    let text = if stdout.is_terminal() { strip_control_chars(text) } else { text.into() };
-    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
-        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
-            Err(Failure::local(format!("Error writing the output: {error}")))
-        }
-        _ => Ok(0),
+/// Prints to standard output without a further newline.
+pub fn print_text(text: &str) {
+    print_raw(&if std::io::stdout().is_terminal() { strip_control_chars(text) } else { text.into() });
+}
+
+/// Like [`print_text`], but keeps control characters.
+pub fn print_raw(text: &str) {
+    if !print_bytes(text.as_bytes()) && IS_ONLY_COPY.load(Ordering::Relaxed) {
+        print_error(&format!(
+            "WARNING! This output could not be written, and the server will not repeat it:\n\n{text}"
+        ));
     }
 }
 
-/// Prints to standard output without a newline.
-pub fn print_raw(text: &str) {
+/// Returns whether standard output has taken the bytes. [`exit_code`] reports a failure.
+pub fn print_bytes(bytes: &[u8]) -> bool {
     let mut stdout = std::io::stdout().lock();
-    let _ = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
+    let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
+    written.map_err(|error| WRITE_ERROR.get_or_init(|| error)).is_ok()
+}
+
+/// From now on, a text that cannot be printed goes to standard error. Call this before printing keys that exist only once.
+pub fn fall_back_to_stderr() {
+    IS_ONLY_COPY.store(true, Ordering::Relaxed);
+}
+
+/// Returns whether a write has failed, as on a full disk or a closed pipe.
+pub fn is_cut_short() -> bool {
+    WRITE_ERROR.get().is_some()
+}
+
+/// Turns the exit code of a command whose output was cut short into a failure. A reader may close its pipe early.
+pub(super) fn exit_code(code: u8) -> u8 {
+    match WRITE_ERROR.get() {
+        Some(error) if error.kind() != std::io::ErrorKind::BrokenPipe || IS_ONLY_COPY.load(Ordering::Relaxed) => {
+            print_error(&format!("Error writing the output: {error}"));
+            code.max(super::EXIT_LOCAL)
+        }
+        _ => code,
+    }
 }
 
 pub fn print_error(text: &str) {
@@ -188,7 +216,7 @@ pub fn print_rows(context: &Context, header: &[String], rows: Vec<Vec<Value>>) -
             let written =
                 lines.into_iter().try_for_each(|line| writer.write_record(line)).ok().and(writer.into_inner().ok());
             let written = written.ok_or_else(|| Failure::local("could not format the rows as CSV"))?;
-            return print_file(&String::from_utf8_lossy(&written));
+            print_text(&String::from_utf8_lossy(&written));
         }
         _ => {
             let objects = rows.into_iter().map(|row| Value::from_iter(header.iter().cloned().zip(row)));

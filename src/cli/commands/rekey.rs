@@ -164,7 +164,7 @@ impl RekeyCommand<'_> {
     async fn init(&self) -> Outcome {
         let args = &self.args;
         let pgp_keys = super::key_share::read_pgp_keys(self.context, &args.pgp_keys).await?;
-        let body = json!({
+        let mut body = json!({
             "secret_shares": args.key_shares.unwrap_or(super::key_share::DEFAULT_SHARES),
             "secret_threshold": args.key_threshold.unwrap_or(super::key_share::DEFAULT_THRESHOLD),
             "stored_shares": 0,
@@ -172,6 +172,9 @@ impl RekeyCommand<'_> {
             "backup": args.backup,
             "require_verification": args.verify,
         });
+        if self.recovery && self.variant.command == ROTATE.command {
+            body["await_receipt"] = json!(true);
+        }
         let request = ApiRequest::new(self.variant.init_method.clone(), self.path("init")).body(body.clone());
         let begun = self.send(request).await;
         let begun = begun.map_err(|failure| failure.context(format!("Error initializing {}", self.variant.noun)))?;
@@ -240,7 +243,11 @@ impl RekeyCommand<'_> {
         let (key, nonce) =
             key_share::read_share_and_nonce(context, key.as_deref(), &self.args.nonce, &status, way.nonce)?;
         let to = if self.args.verify { "verify" } else { "update" };
-        let given = self.send(ApiRequest::put(self.path(to), json!({ "key": key, "nonce": nonce }))).await;
+        let mut body = json!({ "key": key, "nonce": nonce });
+        if !self.args.verify {
+            body["await_receipt"] = json!(true);
+        }
+        let given = self.send(ApiRequest::put(self.path(to), body)).await;
         let given = given.map_err(|failure| failure.context("Error posting unseal key"))?;
         match given.get("complete").and_then(Value::as_bool) {
             Some(true) if self.args.verify => {
@@ -256,9 +263,23 @@ impl RekeyCommand<'_> {
         }
     }
 
+    /// Makes the printed keys valid, if the server waits for that.
+    async fn send_receipt(&self, made: &Map<String, Value>) -> Outcome {
+        let Some(receipt) = made.get("receipt") else { return Ok(0) };
+        if output::is_cut_short() {
+            return Err(Failure::local("The new keys could not be printed, so the old ones stay valid."));
+        }
+        let done = self.send(ApiRequest::put(self.path("update"), json!({ "receipt": receipt }))).await;
+        print_warnings(&done.map_err(|failure| failure.context("The new keys may be invalid: keep the old ones too"))?);
+        Ok(0)
+    }
+
     /// Prints the new keys first, because the server does not show them again, even if a later step fails.
     async fn show_keys(&self, status: &Map<String, Value>, made: &Map<String, Value>) -> Outcome {
         let verify = made.get("verification_required").and_then(Value::as_bool) == Some(true);
+        if !verify && !made.contains_key("receipt") {
+            output::fall_back_to_stderr();
+        }
         if self.context.format != Format::Table {
             let mut shown = fill_missing_fields(made, &DONE);
             for extra in ["verification_nonce", "warnings"] {
@@ -266,7 +287,8 @@ impl RekeyCommand<'_> {
                     shown.insert(extra.into(), value.clone());
                 }
             }
-            return output::print_structured(self.context, &shown);
+            output::print_structured(self.context, &shown)?;
+            return self.send_receipt(made).await;
         }
         let list = |name: &str| made.get(name).and_then(Value::as_array).cloned().unwrap_or_default();
         let (keys, fingerprints) = (list("keys_base64"), list("pgp_fingerprints"));
@@ -280,6 +302,7 @@ impl RekeyCommand<'_> {
         let lines: Vec<String> = keys.iter().enumerate().map(line).collect();
         let nonce = made.get("nonce").map(value::format_like_go).unwrap_or_default();
         output::print_line(&format!("\n{}\n\nOperation nonce: {nonce}\n", lines.join("\n")));
+        self.send_receipt(made).await?;
         if made.get("backup").and_then(Value::as_bool) == Some(true) {
             let (program, command) = (&self.context.brand.program, self.variant.command);
             let text = format!(

@@ -196,3 +196,47 @@ fn a_power_cut_leaves_the_old_shares_or_the_new_ones() {
     }
     println!("new {} old {}", outcomes[0], outcomes[1]);
 }
+
+#[test]
+fn the_old_shares_are_valid_until_our_client_has_printed_the_new_ones() {
+    let cluster = Cluster::start_ready(1);
+    let (node, old) = (&cluster.nodes[0], &cluster.shares[..2]);
+    let begun = node.http("PUT", "sys/rekey/init", "", &json!({ "secret_shares": 1, "secret_threshold": 1 })).ok();
+    let enter = |share: &str| format!("operator rekey -nonce={} {share}", begun["nonce"].as_str().expect("a nonce"));
+    let required = || node.get("sys/seal-status", "").json()["t"].take();
+
+    assert_eq!(cluster.run_own_cli(0, &enter(&old[0])).0, Some(0));
+    let mut lost = std::process::Command::new(env!("CARGO_BIN_EXE_holdfast"));
+    lost.args(enter(&old[1]).split(' ')).env("VAULT_ADDR", node.address());
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    drop(reader);
+    assert!(!lost.stdout(writer).output().expect("it runs").status.success());
+    assert_eq!(node.http("PUT", "sys/rekey/update", "", &json!({ "receipt": begun["nonce"] })).status, 400);
+    assert_eq!(required(), 2);
+
+    cluster.run_own_cli(0, &enter(&old[0]));
+    let (code, printed) = cluster.run_own_cli(0, &enter(&old[1]));
+    assert_eq!((code, required()), (Some(0), json!(1)), "{printed}");
+    node.http("PUT", "sys/seal", &cluster.root, &json!({})).ok();
+    refuses(node, &keys(&printed));
+    poll_until("the printed share unseals", 20, || (node.health() == 200).then_some(()));
+}
+
+#[test]
+fn a_standby_stays_unsealed_after_a_rekey() {
+    let mut cluster = Cluster::start_ready(3);
+    let (active, paused) = (cluster.active_index(), cluster.standby_index());
+    let follower = 3 - active - paused;
+    cluster.nodes[paused].pause();
+    let wanted = json!({ "secret_shares": 2, "secret_threshold": 2 });
+    (_, cluster.shares) = remade(&cluster.nodes[active], &cluster.root, &cluster.shares[..2], &wanted);
+    assert!(cluster.put(active, "app", "new"));
+    cluster.nodes[active].kill();
+    cluster.nodes[paused].signal(rustix::process::Signal::CONT);
+    poll_until("the standby serves", 30, || (cluster.read(follower, "app").as_deref() == Some("new")).then_some(()));
+    // The paused node may still find the message in its socket.
+    poll_until("the paused node serves", 30, || {
+        refuses(&cluster.nodes[paused], &cluster.shares);
+        (cluster.read(paused, "app").as_deref() == Some("new")).then_some(())
+    });
+}

@@ -62,7 +62,7 @@ pub struct Keyring {
 }
 
 /// `Kind::RootKey`, without a rest of the key: the root key, encrypted by the keyring's active term, so that unsealed
-/// standbys can load a new root key.
+/// standbys can load the next keyring.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RootKey {
     /// The term that encrypted the root key.

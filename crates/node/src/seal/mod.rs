@@ -1,6 +1,5 @@
 //! Seals protect the root key. A [`SealKey`] encrypts the root key. Operators have shares of this seal key, or
-//! services store it encrypted ([`auto`]). So the seal key can be replaced while all data below the root key stays as
-//! it is.
+//! services store it encrypted ([`auto`]). So both keys can be replaced while all encrypted values stay as they are.
 //!
 //! Only [`kms`] does I/O: [`init::init`] creates a cluster's first records, [`UnsealProgress`] collects shares.
 

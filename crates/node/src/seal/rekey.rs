@@ -1,5 +1,7 @@
-//! Replaces the shares. A new seal key encrypts the root key. The root key and all data below it stay the same. If
-//! services unseal the cluster, the shares are those of the recovery key, and the seal key stays the same too.
+//! Replaces the shares, and with them the seal key. If services unseal the cluster, the shares are those of the recovery
+//! key, and the seal key stays the same.
+
+use bytes::Bytes;
 
 use super::auto::{AutoSeal, RecoveryConfig};
 use super::{ChallengeKey, SealKey, ShareParams, SharesKey, init};
@@ -18,6 +20,10 @@ pub struct RekeyResult {
 pub struct NewSeal {
     /// The seal configuration, with the encrypted root key.
     pub config: SealConfig,
+    /// The root key in `config`; `None` if the present one stays.
+    pub root: Option<RootKey>,
+    /// The encrypted root key of the seal that this one replaces.
+    replaced_root: Bytes,
     /// Encrypts the challenges for joining nodes from now on; `None` if the seal key stays.
     pub challenge_key: Option<ChallengeKey>,
     /// Encrypts seal keys for the new shares from now on.
@@ -33,7 +39,7 @@ impl NewSeal {
     /// If a record cannot be read.
     pub fn config_after(&self, present: &SealConfig) -> Result<Option<SealConfig>, super::SealError> {
         Ok(match (AutoSeal::from_config(present)?, AutoSeal::from_config(&self.config)?) {
-            (None, None) => Some(self.config.clone()),
+            (None, None) => (present.wrapped_root_key == self.replaced_root).then(|| self.config.clone()),
             (Some(present), Some(made)) => {
                 Some(present.renew_shares_copy(Some(&made)).config(RecoveryConfig::from_config(&self.config)))
             }
@@ -42,13 +48,14 @@ impl NewSeal {
     }
 }
 
-/// Creates a new seal key and encrypts the root key of `present` with it. `key` is the present seal key.
+/// Creates a new seal key, which encrypts `root`, or else the root key of `present`. `key` is the present seal key.
 ///
 /// # Errors
 /// [`super::SealError::WrongKey`] if `key` is not the present seal key.
 pub fn rekey(
     key: &SealKey,
     present: &SealConfig,
+    root: Option<RootKey>,
     params: ShareParams,
     entropy: &Entropy,
 ) -> Result<RekeyResult, super::SealError> {
@@ -57,10 +64,11 @@ pub fn rekey(
         key.verify(present)?;
         return Ok(build_recovery_rekey(&auto.replace_shares(key, &new, entropy), &new, params, entropy));
     }
-    let root: RootKey = key.unwrap_root(present)?;
-    let config = new.wrap_root(&root, params, entropy);
+    let present_root = key.unwrap_root(present)?;
+    let config = new.wrap_root(root.as_ref().unwrap_or(&present_root), params, entropy);
     let shares = init::split_seal_key(&new, params, entropy);
-    let seal = NewSeal { config, challenge_key: Some(new.challenge_key()), shares_key: new.shares_key_for(&shares) };
+    let (replaced_root, challenge_key) = (present.wrapped_root_key.clone(), Some(new.challenge_key()));
+    let seal = NewSeal { config, root, replaced_root, challenge_key, shares_key: new.shares_key_for(&shares) };
     Ok(RekeyResult { shares, seal })
 }
 
@@ -80,14 +88,18 @@ pub fn create_recovery_shares(
 fn build_recovery_rekey(auto: &AutoSeal, new: &SealKey, params: ShareParams, entropy: &Entropy) -> RekeyResult {
     let config = auto.config(RecoveryConfig::from_key(new, params));
     let shares = init::split_seal_key(new, params, entropy);
-    let seal = NewSeal { config, challenge_key: None, shares_key: new.shares_key_for(&shares) };
+    let seal = NewSeal {
+        config,
+        root: None,
+        replaced_root: Bytes::new(),
+        challenge_key: None,
+        shares_key: new.shares_key_for(&shares),
+    };
     RekeyResult { shares, seal }
 }
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
     use crate::seal::auto::SealKeyCopy;
     use crate::seal::kms::WrappedKey;
@@ -99,7 +111,7 @@ mod tests {
         let (old, root) = (SealKey::generate(&entropy), RootKey::generate(&entropy));
         let present = old.wrap_root(&root, ShareParams { shares: 1, threshold: 1 }, &entropy);
         for (shares, threshold) in [(1, 1), (3, 2), (5, 5)] {
-            let made = rekey(&old, &present, ShareParams { shares, threshold }, &entropy).expect("it opens");
+            let made = rekey(&old, &present, None, ShareParams { shares, threshold }, &entropy).expect("it opens");
             let config = &made.seal.config;
             assert_eq!((made.shares.len(), config.shares, config.threshold), (shares.into(), shares, threshold));
             let mut progress = UnsealProgress::new();
@@ -112,7 +124,7 @@ mod tests {
             assert_eq!(key.challenge_key().danger_expose(), challenge_key.danger_expose());
             assert_eq!(old.unwrap_root(config).err(), Some(SealError::WrongKey));
             assert_eq!(
-                rekey(&old, config, ShareParams { shares, threshold }, &entropy).err(),
+                rekey(&old, config, None, ShareParams { shares, threshold }, &entropy).err(),
                 Some(SealError::WrongKey)
             );
         }
@@ -150,7 +162,7 @@ mod tests {
             let copies = vec![SealKeyCopy::new("a", "static", wrapped), by_shares];
             AutoSeal::new(key, &root, copies, &entropy).config(RecoveryConfig::from_key(&old, params))
         };
-        let made = rekey(&old, &config_with(&key), params, &entropy).expect("the old shares fit");
+        let made = rekey(&old, &config_with(&key), None, params, &entropy).expect("the old shares fit");
         let mut progress = UnsealProgress::new();
         progress.add(&hex::encode(made.shares[0].danger_expose()), &entropy).expect("a share");
         let new = progress.combine(&made.seal.config).expect("it fits").expect("it is enough");

@@ -8,6 +8,7 @@ pub mod conflicts;
 mod keyring_check;
 pub mod policies;
 pub mod policy_history;
+pub mod policy_references;
 pub mod reader;
 pub mod reference_cursor;
 pub mod settings;
@@ -37,12 +38,14 @@ pub struct SharedState {
     pub time: Arc<ClusterTime>,
     /// The epoch, and the fingerprint of the active key that was last found in it.
     checked_keyring: Arc<Mutex<(u64, u64)>>,
+    /// Root keys that an active node was about to commit. They must never reach a disk.
+    offered_roots: Arc<Mutex<Vec<holdfast_base::records::plain::RootKey>>>,
 }
 
 impl SharedState {
     pub fn new(runtime: Runtime, raft: Raft, metrics: Metrics) -> SharedState {
         let time = Arc::new(ClusterTime::new(runtime.clock.clone()));
-        SharedState { runtime, raft, metrics, time, checked_keyring: Arc::default() }
+        SharedState { runtime, raft, metrics, time, checked_keyring: Arc::default(), offered_roots: Arc::default() }
     }
 
     /// Returns the state that is applied on this node.

@@ -11,12 +11,13 @@ use holdfast_base::runtime::failpoint::mark_if;
 use holdfast_raft::barrier::{Keyring, RootKey};
 
 impl Node {
-    /// Returns the root keys that `held` decrypts: first that of the state, then the one that a primary has handed over.
+    /// Returns the root keys that `held` decrypts: that of the state, one that a primary has handed over, and offered ones.
     pub(crate) async fn root_keys(&self, held: &Keyring) -> Result<Vec<RootKey>> {
         let own = self.state.read_plain::<plain::RootKey>(Kind::RootKey).await?;
         hold_point("root-key-read").await;
         let handed = self.raft.state().site().record::<plain::RootKey>(schema::HANDED_ROOT_KEY)?;
-        Ok(own.iter().chain(&handed).filter_map(|stored| RootKey::unwrap_under(held, stored).ok()).collect())
+        let all = own.into_iter().chain(handed).chain(self.state.offered_root_keys());
+        Ok(all.filter_map(|stored| RootKey::unwrap_under(held, &stored).ok()).collect())
     }
 
     /// Loads the keyring and the secrets of the present state. Seals this node if its keys cannot decrypt them.

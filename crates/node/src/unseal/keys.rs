@@ -128,19 +128,22 @@ impl Node {
             self.seal_locally("the state was replaced by one with other keys");
             return Ok(());
         }
-        let (keyring, root) = (
-            self.state.read_plain::<plain::Keyring>(Kind::Keyring).await?,
-            self.state.read_plain(Kind::RootKey).await?,
-        );
+        let record = self.state.read_plain::<plain::Keyring>(Kind::Keyring).await?;
+        let is_rotated = record.is_some_and(|record| record.active != held.active());
+        let stored = if is_rotated { self.state.stored_keyring(&held).await? } else { None };
         holdfast_base::runtime::delay::hold_point("keyring-read").await;
-        if let (Some(keyring), Some(root)) = (keyring, root)
-            && self.barrier.keyring()?.active() != keyring.active
-        {
-            self.runtime.trace.event("keyring", format_args!("rotated term={}", keyring.active));
-            if let Err(error) = self.barrier.reload_keyring(&keyring, &root) {
-                tracing::warn!(%error, "sealing this node: it cannot decrypt the new keyring");
+        let active = self.barrier.keyring()?.active();
+        match stored {
+            Some(stored) if stored.active() != active => {
+                self.runtime.trace.event("keyring", format_args!("rotated term={}", stored.active()));
+                self.barrier.advance(stored);
+            }
+            // If another request has loaded newer keys meanwhile, the next check begins with those.
+            None if is_rotated && active == held.active() => {
+                tracing::warn!("sealing this node: it was out of reach while the root key was replaced");
                 self.seal_locally("the keyring was replaced");
             }
+            _ => {}
         }
         self.reload_secrets().await
     }
@@ -158,6 +161,8 @@ impl Node {
         let cluster = self.state.read_plain::<plain::Init>(Kind::Init).await?.unwrap_or_else(|| held.cluster.clone());
         let secrets = match self.load_secrets(&*self.barrier.keyring()?, cluster).await {
             Ok(secrets) => secrets,
+            // The keyring was replaced meanwhile, so another check follows.
+            Err(Error::Conflict) => return Ok(()),
             // A snapshot of another cluster has replaced the whole state with its keys.
             Err(error) if self.raft.state().epoch() > 0 => {
                 tracing::warn!(%error, "sealing this node: a restored snapshot has other unseal keys");
@@ -189,6 +194,7 @@ impl Node {
     /// Deletes all keys, and all cached data that was decrypted with them.
     pub(crate) fn wipe_keys(&self) {
         self.barrier.seal();
+        self.state.drop_offered_root_keys();
         self.seals.clear_share_keys();
         self.keys.clear();
         let _ = self.role.clear_active();

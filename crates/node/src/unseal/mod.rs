@@ -12,6 +12,7 @@ pub mod driver;
 pub mod init;
 pub(crate) mod keys;
 pub mod local_access;
+mod new_keys;
 pub(crate) mod pending;
 pub mod shares;
 pub(crate) mod state;
@@ -202,8 +203,9 @@ fn add_warning(status: &mut Value, warning: &str) {
 }
 
 /// Returns a response that has only this body, without the usual envelope.
-pub fn response_without_envelope(body: Value) -> Response {
-    let mut bytes = body.to_string().into_bytes();
+pub fn response_without_envelope(body: impl serde::Serialize) -> Response {
+    let mut bytes = Vec::new();
+    holdfast_backend::logical::envelope::write_json(&mut bytes, &body);
     bytes.push(b'\n');
     let raw = RawBody { content_type: "application/json", body: bytes.into(), status: 200 };
     Response { raw: Some(raw), ..Response::default() }

@@ -60,31 +60,20 @@ impl Barrier {
         *self.0.write() = None;
     }
 
-    /// Loads a new keyring or root key from the replicated state. An unsealed standby does this after a rotation.
-    ///
-    /// # Errors
-    /// [`BarrierError::Sealed`]. [`BarrierError::UnknownTerm`] or [`BarrierError::Tampered`] if this node missed so
-    /// many rotations that its keyring cannot decrypt the new one; then an operator has to seal and unseal the node.
-    pub fn reload_keyring(&self, keyring: &plain::Keyring, root: &plain::RootKey) -> Result<(), BarrierError> {
-        let held = self.keyring()?;
-        let root = RootKey::unwrap_under(&held, root)?;
-        let newer = Keyring::decrypt(&root, keyring)?;
-        let mut slot = self.0.write();
-        match slot.as_ref() {
-            // The node was sealed while the keyring was being decrypted: it stays sealed.
-            None => return Err(BarrierError::Sealed),
-            // Another thread has already loaded a newer keyring: keep that.
+    /// Takes the keyring after a rotation, unless the node was sealed or another thread has loaded a newer one meanwhile.
+    pub fn advance(&self, newer: Keyring) {
+        match &mut *self.0.write() {
+            None => {}
             Some(present) if present.active() >= newer.active() => mark("newer-keyring-loaded-first"),
-            Some(_) => *slot = Some(Arc::new(newer)),
+            Some(present) => *present = Arc::new(newer),
         }
-        Ok(())
     }
 }
 
 /// Returns `keyring` with a new active term, and the record to commit for it.
 ///
 /// Only the record of the keyring changes, and the record of the root key must stay. A node with the present keyring
-/// needs that record to decrypt the next keyring, and does not have the new term yet ([`Barrier::reload_keyring`]).
+/// needs that record to decrypt the next keyring, and does not have the new term yet.
 ///
 /// # Errors
 /// Like [`Keyring::open`], if `root` is not the present record of the root key.
@@ -145,37 +134,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_standby_follows_rotations_of_keyring_and_root_key() {
+    fn a_standby_follows_rotations_only_forward_and_while_unsealed() {
         let entropy = Entropy::seeded_u64(1);
         let root = RootKey::generate(&entropy);
         let first = Keyring::generate(&entropy, UnixTime(1));
         let barrier = Barrier::new();
         assert!(matches!(barrier.keyring(), Err(BarrierError::Sealed)));
         let wrapped = root.wrap_under(&first, &entropy);
+        let (second, record) = rotate(&first, &wrapped, &entropy, UnixTime(2)).unwrap();
+        let (third, _) = rotate(&second, &wrapped, &entropy, UnixTime(3)).unwrap();
+        let load_second = || barrier.advance(Keyring::decrypt(&root, &record).unwrap());
         barrier.unseal(first);
 
-        let (second, record) = rotate(&barrier.keyring().unwrap(), &wrapped, &entropy, UnixTime(2)).unwrap();
-        // If the root key's record used the new term, no node could load it.
-        let too_new = barrier.reload_keyring(&record, &root.wrap_under(&second, &entropy));
-        assert!(matches!(too_new, Err(BarrierError::UnknownTerm(2))));
-        barrier.reload_keyring(&record, &wrapped).unwrap();
+        load_second();
         assert_eq!(barrier.keyring().unwrap().active(), 2);
-
-        let new_root = RootKey::generate(&entropy);
-        let rewrapped = new_root.wrap_under(&second, &entropy);
-        barrier.reload_keyring(&second.encrypt(&new_root, &entropy), &rewrapped).unwrap();
-        assert!(barrier.reload_keyring(&second.encrypt(&root, &entropy), &rewrapped).is_err());
-
-        let (_, third) = rotate(&second, &wrapped, &entropy, UnixTime(3)).unwrap();
-        barrier.reload_keyring(&third, &wrapped).unwrap();
-        barrier.reload_keyring(&record, &wrapped).unwrap();
+        barrier.advance(third);
+        load_second();
         assert_eq!(barrier.keyring().unwrap().active(), 3, "a late load does not replace a newer keyring");
 
         barrier.seal();
+        load_second();
         assert!(barrier.keyring().is_err());
-        assert!(matches!(
-            barrier.reload_keyring(&second.encrypt(&root, &entropy), &wrapped),
-            Err(BarrierError::Sealed)
-        ));
     }
 }

@@ -23,8 +23,8 @@ impl RootKey {
         &self.0
     }
 
-    /// Encrypts the root key with the keyring's active term. With this record an unsealed node can load a new root
-    /// key and the next keyring without its seal. The record is written by an init and together with a new root key;
+    /// Encrypts the root key with the keyring's active term. With this record an unsealed node can load the
+    /// next keyring without its seal. The record is written by an init and together with a new root key;
     /// a rotation of the keyring does not change it ([`super::rotate`]).
     pub fn wrap_under(&self, keyring: &Keyring, entropy: &Entropy) -> plain::RootKey {
         let sealed = keyring.seal(entropy, &schema::key(Kind::RootKey, b""), self.0.danger_expose());

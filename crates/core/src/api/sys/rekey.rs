@@ -1,6 +1,6 @@
 //! `sys/rekey/*` (without a token) and `sys/rotate/root/*` (with one): replace the unseal shares, which takes enough of
-//! the old ones. A new seal key wraps the root key, which stays the same. One commit replaces the seal's record, so
-//! that on every node either the old or the new shares are valid, never both.
+//! the old ones. One commit replaces the seal's record, so that on every node either the old or the new shares are valid,
+//! never both.
 //!
 //! The server has no seal key in memory. So `sys/rotate/root`, which makes a new seal key without any shares, works
 //! only if a KMS unseals the cluster. Then operators have shares of a recovery key: `sys/rekey-recovery-key/*` and
@@ -17,13 +17,10 @@ use crate::api::sys::generate_root::{current_seal_config, require_shares};
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{AuditMode, Field, FieldKind};
 use holdfast_backend::logical::{Error, Request, Response, Result};
-use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::plain::SealConfig;
-use holdfast_base::records::{codec, schema};
-use holdfast_base::runtime::failpoint::plant;
+use holdfast_base::secret::Secret;
 use holdfast_node::seal::pgp::{PgpError, Recipients};
 use holdfast_node::seal::{self, ShareParams, UnsealProgress};
-use holdfast_node::state::UnsealedKeys;
 use holdfast_node::unseal::attempts::new_shares::{RekeyParams, SealReplacement, SharesBackup, UnverifiedSeal};
 use holdfast_node::unseal::attempts::{Attempt, AttemptAuth, AttemptList};
 use holdfast_node::unseal::auto_unseal::change::SealRequest;
@@ -35,6 +32,14 @@ const FINGERPRINTS: Field = Field::new(
     "Fingerprint of the PGP key for each share; null if the shares are not encrypted.",
 );
 const KEPT: Field = Field::new("backup", FieldKind::Flag, "Whether the server keeps a backup of the encrypted shares.");
+const AWAIT_RECEIPT: Field = Field::new(
+    "await_receipt",
+    FieldKind::Flag,
+    "Whether the old shares stay valid until the client returns `receipt`.",
+);
+const RECEIPT: Field =
+    Field::new("receipt", FieldKind::Text, "Send it to `update` in place of `key` to make the new shares valid.")
+        .secret();
 const STATUS: &[Field] = &[
     Field::new("started", FieldKind::Flag, "Whether an attempt is in progress."),
     Field::new("nonce", FieldKind::Text, "Id of the attempt."),
@@ -68,6 +73,7 @@ const DONE: &[Field] = &[
         "Whether the old shares stay valid until the new ones are verified.",
     ),
     Field::new("verification_nonce", FieldKind::Text, "Id of the verification."),
+    RECEIPT,
 ];
 const VERIFICATION: &[Field] = &[
     Field::new("started", FieldKind::Flag, "Whether there are new shares to verify."),
@@ -89,10 +95,13 @@ const INIT_FIELDS: &[Field] = &[
     Field::new("backup", FieldKind::Flag, "Whether to keep a backup of the encrypted shares until it is deleted."),
     Field::new("Backup", FieldKind::Flag, "The spelling of `backup` that Vault's Go client sends.").deprecated(),
 ];
-const SHARE_FIELDS: &[Field] = &[
-    Field::new("key", FieldKind::Text, "A share, in hex or base64.").required().checked_by_function().secret(),
-    Field::new("nonce", FieldKind::Text, "Id of the attempt or of the verification."),
-];
+const KEY: Field =
+    Field::new("key", FieldKind::Text, "A share, in hex or base64.").required().checked_by_function().secret();
+const NONCE: Field = Field::new("nonce", FieldKind::Text, "Id of the attempt or of the verification.");
+const SHARE_FIELDS: &[Field] = &[KEY, NONCE];
+const OLD_SHARE_FIELDS: &[Field] = &[KEY, NONCE, AWAIT_RECEIPT, RECEIPT];
+const FIRST_SHARES_FIELDS: &[Field] =
+    &[INIT_FIELDS[0], INIT_FIELDS[1], INIT_FIELDS[2], INIT_FIELDS[3], INIT_FIELDS[4], INIT_FIELDS[5], AWAIT_RECEIPT];
 
 const fn attempt_operations(
     show: HandlerFunctions,
@@ -179,7 +188,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "rekey/update",
         about: "Old unseal shares for the attempt to replace them.",
-        fields: SHARE_FIELDS,
+        fields: OLD_SHARE_FIELDS,
         verbs: &without_token_or_envelope(old_share_operations(serve!(
             anonymous = serve_without_token,
             value(ShareKind::Unseal),
@@ -214,7 +223,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "rotate/root/update",
         about: "Old unseal shares for the attempt to replace them.",
-        fields: SHARE_FIELDS,
+        fields: OLD_SHARE_FIELDS,
         verbs: &old_share_operations(serve!(
             serve_with_token,
             value(ShareKind::Unseal),
@@ -249,7 +258,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "rekey-recovery-key/update",
         about: "Old recovery shares for the attempt to replace them.",
-        fields: SHARE_FIELDS,
+        fields: OLD_SHARE_FIELDS,
         verbs: &without_token_or_envelope(old_share_operations(serve!(
             anonymous = serve_without_token,
             value(ShareKind::Recovery),
@@ -274,7 +283,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "rotate/recovery/init",
         about: "An attempt to replace the recovery shares. They exist only if a KMS unseals the cluster.",
-        fields: INIT_FIELDS,
+        fields: FIRST_SHARES_FIELDS,
         verbs: &defer_response_audit(attempt_operations(
             serve!(serve_with_token, value(ShareKind::Recovery), value(RekeyStep::ReadStatus)),
             serve!(serve_with_token, value(ShareKind::Recovery), value(RekeyStep::Begin)),
@@ -284,7 +293,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "rotate/recovery/update",
         about: "Old recovery shares for the attempt to replace them.",
-        fields: SHARE_FIELDS,
+        fields: OLD_SHARE_FIELDS,
         verbs: &old_share_operations(serve!(
             serve_with_token,
             value(ShareKind::Recovery),
@@ -382,8 +391,8 @@ impl SubmittedShare {
 
 /// Takes a step for a caller without a token. Answers have no envelope.
 async fn serve_without_token(core: &Core, request: &Request, keys: ShareKind, step: RekeyStep) -> Result<Response> {
-    let unsealed = core.node.require_unsealed_active().await?;
-    run_step_without_envelope(core, &unsealed, request, keys, step).await
+    core.node.require_unsealed_active().await?;
+    run_step_without_envelope(core, request, keys, step).await
 }
 
 /// Cancels the attempt of another caller without a token, which needs sudo.
@@ -394,7 +403,7 @@ async fn cancel_anonymous_attempt(
     step: RekeyStep,
 ) -> Result<Response> {
     match context.authorized.sudo {
-        true => run_step_without_envelope(core, context.unsealed, context.request, keys, step).await,
+        true => run_step_without_envelope(core, context.request, keys, step).await,
         false => Err(Error::denied()),
     }
 }
@@ -406,11 +415,11 @@ async fn cancel_if_no_attempt(
     keys: ShareKind,
     step: RekeyStep,
 ) -> Result<Option<Response>> {
-    let unsealed = core.node.require_unsealed_active().await?;
+    core.node.require_unsealed_active().await?;
     if !with_attempts(core, AttemptAuth::Open, |attempts| attempts.is_empty())? {
         return Ok(None);
     }
-    run_step_without_envelope(core, &unsealed, request, keys, step).await.map(Some)
+    run_step_without_envelope(core, request, keys, step).await.map(Some)
 }
 
 /// Takes a step for a caller with a token. Answers have the usual envelope.
@@ -435,7 +444,7 @@ async fn serve_with_token(
             return begin_recovery_rekey(core, context).await;
         }
     }
-    let answer = run_step(core, AttemptAuth::Token, keys, step, context.unsealed, context.request).await?;
+    let answer = run_step(core, AttemptAuth::Token, keys, step, context.request).await?;
     Ok(answer.map_or_else(Response::empty, Response::data))
 }
 
@@ -445,7 +454,7 @@ async fn begin_recovery_rekey(core: &Core, context: &mut EndpointContext<'_>) ->
         true if is_valid_at_once && context.request.requested_wrap_ttl().is_some() => Err(Error::invalid(
             "the first recovery keys cannot be wrapped: they are valid at once, and lost if the wrapping fails",
         )),
-        true => create_first_recovery_keys(core, context.unsealed, context.request).await.map(Response::data),
+        true => create_first_recovery_keys(core, context.request).await.map(Response::data),
         false => Err(Error::denied()),
     }
 }
@@ -464,7 +473,6 @@ async fn rotate_root(core: &Core, _: &mut EndpointContext<'_>) -> Result<Respons
 
 async fn run_step_without_envelope(
     core: &Core,
-    unsealed: &UnsealedKeys,
     request: &Request,
     keys: ShareKind,
     step: RekeyStep,
@@ -472,7 +480,7 @@ async fn run_step_without_envelope(
     if keys == ShareKind::Recovery && !core.node.has_auto_seal().await? {
         return serve_without_recovery_keys(step, request);
     }
-    let answer = run_step(core, AttemptAuth::Open, keys, step, unsealed, request).await?;
+    let answer = run_step(core, AttemptAuth::Open, keys, step, request).await?;
     Ok(answer.map_or_else(Response::empty, response_without_envelope))
 }
 
@@ -481,7 +489,6 @@ async fn run_step(
     family: AttemptAuth,
     keys: ShareKind,
     step: RekeyStep,
-    unsealed: &UnsealedKeys,
     request: &Request,
 ) -> Result<Option<Value>> {
     match step {
@@ -495,8 +502,11 @@ async fn run_step(
         }
         RekeyStep::Begin => begin_rekey(core, family, keys, request).await.map(Some),
         RekeyStep::Cancel => with_attempts(core, family, AttemptList::clear).map(|()| None),
-        RekeyStep::SubmitOldShare => submit_old_share(core, family, unsealed, request).await.map(Some),
-        RekeyStep::SubmitNewShare => submit_new_share(core, family, unsealed, request).await.map(Some),
+        RekeyStep::SubmitOldShare => match request.text("receipt")? {
+            Some(receipt) => redeem_receipt(core, family, &receipt).await.map(Some),
+            None => submit_old_share(core, family, request).await.map(Some),
+        },
+        RekeyStep::SubmitNewShare => submit_new_share(core, family, request).await.map(Some),
         RekeyStep::ReadVerification | RekeyStep::RestartVerification => with_attempts(core, family, |attempts| {
             if let Some(held) = attempts.only().filter(|_| step == RekeyStep::RestartVerification) {
                 restart_verification(held, core.runtime.entropy.uuid());
@@ -558,7 +568,7 @@ async fn begin_rekey(core: &Core, family: AttemptAuth, keys: ShareKind, request:
 }
 
 /// Creates the first recovery keys. There are no old ones to ask for, so this needs sudo.
-async fn create_first_recovery_keys(core: &Core, unsealed: &UnsealedKeys, request: &Request) -> Result<Value> {
+async fn create_first_recovery_keys(core: &Core, request: &Request) -> Result<Value> {
     let (config, term) = (current_seal_config(core).await?, core.node.active_term().ok_or(Error::Standby)?);
     // Another request may have created keys since the caller's check. Only their holders may replace them.
     if config.threshold != 0 {
@@ -588,31 +598,32 @@ async fn create_first_recovery_keys(core: &Core, unsealed: &UnsealedKeys, reques
         let verification = core.runtime.entropy.uuid();
         answer["verification_nonce"] = json!(verification);
         purpose.unverified = Some(UnverifiedSeal { nonce: verification, new });
-        let slot = core.node.attempts.shares.slot(AttemptAuth::Token);
-        core.node.begin_attempt(slot, purpose, request, TOKEN.busy, |held| {
+    } else if request.flag("await_receipt")? == Some(true) {
+        purpose.undelivered = Some(await_receipt(core, new, &mut answer));
+    } else {
+        return commit_for_answer(core, term, &new, answer).await;
+    }
+    core.node.begin_attempt(
+        core.node.attempts.shares.slot(AttemptAuth::Token),
+        purpose,
+        request,
+        TOKEN.busy,
+        |held| {
             held.nonce = nonce;
-            held.mark_proven(core.runtime.clock.boot());
-        })?;
-        return Ok(answer);
-    }
-    match replace_seal(core, unsealed, term, &new).await {
-        Err(Error::Unknown(_)) => answer["warnings"] = json!([UNKNOWN]),
-        done => done?,
-    }
+            if held.purpose.verify {
+                held.mark_proven(core.runtime.clock.boot());
+            }
+        },
+    )?;
     Ok(answer)
 }
 
-async fn submit_old_share(
-    core: &Core,
-    family: AttemptAuth,
-    unsealed: &UnsealedKeys,
-    request: &Request,
-) -> Result<Value> {
+async fn submit_old_share(core: &Core, family: AttemptAuth, request: &Request) -> Result<Value> {
     let SubmittedShare { share, nonce } = SubmittedShare::from_request(family, request)?;
     let (words, config) = (messages_for(family), current_seal_config(core).await?);
     let (now, entropy) = (core.runtime.clock.boot(), &core.runtime.entropy);
     let verifier = core.node.share_verifier(&config).await?.filter(|_| family == AttemptAuth::Open);
-    let mut renewed_in = None;
+    let (mut renewed_in, awaits_receipt) = (None, request.flag("await_receipt")? == Some(true));
     let done = with_attempt(core, family, &nonce, |attempt| {
         let Some(held) = attempt.as_mut() else { return Err(Error::invalid(words.none)) };
         if let Some(made) = &held.purpose.unverified {
@@ -636,7 +647,7 @@ async fn submit_old_share(
             renewed_in = attempt.take().map(|held| held.term);
             return Ok(Ok((answer, None)));
         }
-        let made = seal::rekey(&key, &config, held.purpose.params, entropy)?;
+        let made = seal::rekey(&key, &config, core.node.next_root_key(), held.purpose.params, entropy)?;
         let RekeyParams { holders, backup, .. } = &held.purpose;
         let shares = holders.encrypt_shares(&made.shares, entropy)?;
         let (keys, base64) = seal::init::encode_shares(&shares);
@@ -661,6 +672,10 @@ async fn submit_old_share(
         if family == AttemptAuth::Token {
             answer["verification_nonce"] = json!("");
         }
+        if awaits_receipt {
+            held.purpose.undelivered = Some(await_receipt(core, new, &mut answer));
+            return Ok(Ok((answer, None)));
+        }
         // The attempt ends here, even if the commit fails.
         Ok(Ok((answer, attempt.take().map(|held| (held.term, new)))))
     })?;
@@ -672,28 +687,39 @@ async fn submit_old_share(
             }
             Ok(answer)
         }
-        Ok((mut answer, Some((term, new)))) => match replace_seal(core, unsealed, term, &new).await {
-            // The new shares may be the valid ones. Without them in the answer, the cluster could never be unsealed
-            // again.
-            Err(Error::Unknown(reason)) => {
-                tracing::error!(
-                    reason,
-                    "it is unknown whether the unseal shares were replaced: keep both sets, the answer has the new one"
-                );
-                answer["warnings"] = json!([UNKNOWN]);
-                Ok(answer)
-            }
-            done => done.map(|()| with_site_warning(core, answer)),
-        },
+        Ok((answer, Some((term, new)))) => commit_for_answer(core, term, &new, answer).await,
     }
 }
 
-async fn submit_new_share(
-    core: &Core,
-    family: AttemptAuth,
-    unsealed: &UnsealedKeys,
-    request: &Request,
-) -> Result<Value> {
+/// If the answer is lost, the old shares stay valid, and their holders can enter them again.
+fn await_receipt(core: &Core, new: SealReplacement, answer: &mut Value) -> UnverifiedSeal {
+    let nonce = core.runtime.entropy.uuid();
+    answer["receipt"] = json!(nonce);
+    UnverifiedSeal { nonce, new }
+}
+
+async fn redeem_receipt(core: &Core, family: AttemptAuth, receipt: &str) -> Result<Value> {
+    let receipt = Secret::new(receipt.into());
+    let taken = with_attempts(core, family, |attempts| {
+        attempts.finish(|purpose| purpose.undelivered.take_if(|made| receipt.constant_time_eq(made.nonce.as_bytes())))
+    })?;
+    let (term, made) = taken.ok_or_else(|| Error::invalid("no new shares wait for this receipt"))?;
+    commit_for_answer(core, term, &made.new, json!({ "complete": true })).await
+}
+
+/// Returns the answer even if the outcome is unknown, because its shares may be the valid ones.
+async fn commit_for_answer(core: &Core, term: u64, new: &SealReplacement, mut answer: Value) -> Result<Value> {
+    match replace_seal(core, term, new).await {
+        Err(Error::Unknown(reason)) => {
+            tracing::error!(reason, "it is unknown whether the unseal shares were replaced: keep both sets");
+            answer["warnings"] = json!([UNKNOWN]);
+            Ok(answer)
+        }
+        done => done.map(|()| with_site_warning(core, answer)),
+    }
+}
+
+async fn submit_new_share(core: &Core, family: AttemptAuth, request: &Request) -> Result<Value> {
     let SubmittedShare { share, nonce } = SubmittedShare::from_request(family, request)?;
     let words = messages_for(family);
     let (now, entropy) = (core.runtime.clock.boot(), &core.runtime.entropy);
@@ -719,7 +745,7 @@ async fn submit_new_share(
     match done {
         Err(status) => Ok(status),
         Ok(Attempt { purpose: RekeyParams { unverified: Some(UnverifiedSeal { nonce, new }), .. }, term, .. }) => {
-            replace_seal(core, unsealed, term, &new).await?;
+            replace_seal(core, term, &new).await?;
             Ok(with_site_warning(core, json!({ "nonce": nonce, "complete": true })))
         }
         Ok(_) => Err(Error::Internal("an attempt without new shares was verified".into())),
@@ -737,38 +763,11 @@ fn with_site_warning(core: &Core, mut answer: Value) -> Value {
     answer
 }
 
-/// Replaces the seal that the old shares belong to, in one commit. This also makes the cookies of joining nodes
-/// invalid, since their challenges were made for the old seal: nobody can join with the old shares.
-async fn replace_seal(core: &Core, unsealed: &UnsealedKeys, term: u64, new: &SealReplacement) -> Result<()> {
-    let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
-    let key = schema::key(schema::Kind::SealConfig, b"");
-    let present = txn.raw_txn().get(&key).await?;
-    let present = present.map(|present| codec::decode::<SealConfig>(&key, &present.value)).transpose()?;
-    let present = present.filter(|present| present.check_key == new.replaces);
-    let config = present.map(|present| new.seal.config_after(&present)).transpose()?.flatten();
-    let Some(config) = config else {
-        return Err(Error::invalid("the unseal shares were replaced in the meantime: start again"));
-    };
-    plant!("old-shares-stay", let config = core.node.seal_config().await?.unwrap_or(config));
-    txn.raw_txn().put_plain(key, codec::encode(&config));
-    let secret = |name: &[u8]| schema::key(schema::Kind::ClusterSecret, name);
-    if let Some(challenge_key) = &new.seal.challenge_key {
-        txn.put(secret(schema::CHALLENGE_KEY), &seal::init::encode(challenge_key.danger_expose()));
-        txn.put(secret(schema::COOKIE_KEY), &seal::init::encode(&core.runtime.entropy.bytes()));
-    }
-    txn.put(secret(schema::SHARES_KEY), &new.seal.shares_key.encode(core.raft.cluster_version()));
-    if let Some(backup) = &new.backup {
-        backup.store(&mut txn);
-    }
-    core.state.commit(txn).await.map_err(|error| match error {
-        Error::Conflict => Error::Unavailable("the active node or the shares changed: start again".into()),
+async fn replace_seal(core: &Core, term: u64, new: &SealReplacement) -> Result<()> {
+    core.node.replace_shares(term, new).await.map_err(|error| match error {
+        Error::Conflict => Error::Unavailable("the active node or the keys changed: start again".into()),
         error => error,
-    })?;
-    let SealConfig { shares, threshold, .. } = new.seal.config;
-    tracing::warn!(shares, threshold, "the unseal shares were replaced: the old ones are no longer valid");
-    // Services that keep the seal key may need a copy of the new one.
-    core.node.seals.wake();
-    Ok(())
+    })
 }
 
 const UNKNOWN: &str = "it is unknown whether these shares or the old ones are valid: keep both, and test them \
@@ -795,7 +794,7 @@ async fn parse_new_shares(core: &Core, family: AttemptAuth, request: &Request) -
         return Err(Error::invalid(text));
     }
     let verify = request.flag("require_verification")?.unwrap_or(false);
-    Ok(RekeyParams { params, holders, backup, only_key: false, verify, unverified: None })
+    Ok(RekeyParams { params, holders, backup, only_key: false, verify, unverified: None, undelivered: None })
 }
 
 /// Returns an attempt that replaces the seal key and makes no shares.
@@ -808,6 +807,7 @@ fn key_only_params() -> RekeyParams {
         only_key: true,
         verify: false,
         unverified: None,
+        undelivered: None,
     }
 }
 

@@ -169,6 +169,13 @@ impl<T> AttemptList<T> {
         self.0.clear();
     }
 
+    /// Ends all attempts if `take` finds something in one of them. Returns that, with the term of its attempt.
+    pub fn finish<R>(&mut self, mut take: impl FnMut(&mut T) -> Option<R>) -> Option<(u64, R)> {
+        let found = self.0.iter_mut().find_map(|attempt| Some((attempt.term, take(&mut attempt.purpose)?)))?;
+        self.clear();
+        Some(found)
+    }
+
     /// Ends the attempts with such a purpose. Returns whether there was one.
     pub fn cancel(&mut self, is_meant: impl Fn(&T) -> bool) -> bool {
         self.0.extract_if(.., |attempt| is_meant(&attempt.purpose)).count() > 0

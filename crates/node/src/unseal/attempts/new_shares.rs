@@ -27,6 +27,8 @@ pub struct RekeyParams {
     pub verify: bool,
     /// The new seal while it waits for its verification.
     pub unverified: Option<UnverifiedSeal>,
+    /// The new seal while it waits for the client's receipt. The nonce is the receipt, which no status shows.
+    pub undelivered: Option<UnverifiedSeal>,
 }
 
 pub struct UnverifiedSeal {

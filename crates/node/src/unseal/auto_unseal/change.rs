@@ -9,6 +9,7 @@ use crate::Node;
 use crate::seal::auto::{AutoSeal, RecoveryConfig, SealKeyCopy};
 use crate::seal::key::SHAMIR;
 use crate::seal::{SealKey, ShareParams};
+use crate::unseal::new_keys::NewKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::plain::{self, SealConfig};
 use holdfast_base::records::schema::Kind;
@@ -44,22 +45,13 @@ impl Node {
         if self.seals.enabled().is_empty() {
             return Err(Error::invalid(NO_STANZA));
         }
-        // If no stanza can decrypt the seal key, as after the loss of a KMS key, the cluster gets a new one.
-        let kept = match auto.clone().filter(|_| request != SealRequest::NewKey) {
-            Some(auto) => unwrap_with_any_kms(self, &auto).await.ok().map(|key| (auto, key)),
-            None => None,
-        };
-        let is_new_key = kept.is_none();
-        let (mut new, key) = match kept {
-            Some((auto, key)) => (AutoSeal { copies: Vec::new(), ..auto }, key),
-            None => {
-                let key = SealKey::generate(&self.runtime.entropy);
-                (AutoSeal::new(&key, &root_key(self).await?, Vec::new(), &self.runtime.entropy), key)
-            }
-        };
         // The loop leaves the copies that no enabled stanza names.
         let (mut others, mut adds) = (auto.as_ref().map(|auto| auto.copies.clone()).unwrap_or_default(), false);
+        let mut enabled = Vec::new();
         for seal in seals.iter().filter(|seal| !seal.disabled) {
+            if let Some(service) = seal.kms.as_ref().filter(|_| request != SealRequest::NewKey) {
+                seal.within_timeout(service.create_missing_key()).await.map_err(|error| seal.to_error(error))?;
+            }
             let check = check_seal(self, seal, &present, auto.as_ref()).await;
             let is_same_key = match (check.copy, check.failure) {
                 (CopyState::Unknown, Some(error)) => return Err(seal.to_error(error)),
@@ -68,27 +60,44 @@ impl Node {
             };
             adds |= !is_same_key;
             let own = others.extract_if(.., |copy| is_same_key && seal.has_encrypted(copy)).next();
-            new.copies.push(match own.filter(|_| !is_new_key && check.copy == CopyState::Opens) {
-                Some(own) => own,
-                None => create_key_copy(self, seal, &present, &key).await?,
-            });
+            enabled.push((seal, own.filter(|_| check.copy == CopyState::Opens)));
         }
-        // The first copy gives the seal its type.
-        new.copies.sort_by_key(|copy| copy.kind == SHAMIR);
-        // A disabled KMS can still unseal, so its copy stays as long as the seal key does.
+        // A disabled KMS can still unseal, until a migration or a new seal key deletes its copy.
+        let is_migration = request == SealRequest::Migration;
         let owner = |copy: &SealKeyCopy| seals.iter().find(|seal| seal.kms.is_some() && seal.has_encrypted(copy));
         let (disabled, deleted): (Vec<_>, Vec<_>) =
-            others.into_iter().partition(|copy| owner(copy).is_some_and(|it| it.disabled));
+            others.into_iter().partition(|copy| !is_migration && owner(copy).is_some_and(|it| it.disabled));
         match request {
             _ if !adds && deleted.is_empty() => {}
             SealRequest::NewKey => return Err(Error::invalid(NOT_A_ROTATION)),
             SealRequest::Forced => {}
             SealRequest::Checked | SealRequest::Migration => refuse_transit_chain(&seals).await?,
         }
+        // A deleted seal would find a kept seal key in any old snapshot. After the loss of a KMS key, there is none to keep.
+        let kept = match auto.clone().filter(|_| request != SealRequest::NewKey && deleted.is_empty()) {
+            Some(auto) => unwrap_with_any_kms(self, &auto).await.ok().map(|key| (auto, key)),
+            None => None,
+        };
+        let is_new_key = kept.is_none();
+        let next_root = is_new_key.then(|| self.next_root_key()).flatten();
+        let (mut new, key) = match kept {
+            Some((auto, key)) => (AutoSeal { copies: Vec::new(), ..auto }, key),
+            None => {
+                let (key, root) = (SealKey::generate(&self.runtime.entropy), root_key(self).await?);
+                (AutoSeal::new(&key, next_root.as_ref().unwrap_or(&root), Vec::new(), &self.runtime.entropy), key)
+            }
+        };
+        for (seal, own) in enabled {
+            new.copies.push(match own.filter(|_| !is_new_key) {
+                Some(own) => own,
+                None => create_key_copy(self, seal, &present, &key).await?,
+            });
+        }
+        // The first copy gives the seal its type.
+        new.copies.sort_by_key(|copy| copy.kind == SHAMIR);
         // Without recovery keys, the seal key takes their place.
         let recovery =
             if present.threshold == 0 { RecoveryConfig::none(&key) } else { RecoveryConfig::from_config(&present) };
-        let is_migration = request == SealRequest::Migration;
         let warning = match request {
             SealRequest::Forced => None,
             _ => ask_members(self, &new.config(recovery), is_migration).await?,
@@ -106,7 +115,9 @@ impl Node {
         }
         let names: Vec<&str> = new.copies.iter().map(|copy| copy.name.as_str()).collect();
         let what = format!("an operator has changed the seal; these seals can unseal: {}", names.join(", "));
-        commit_seal(self, term, &present, &new.config(recovery), is_new_key.then_some(&key), &what).await?;
+        let challenge = is_new_key.then(|| key.challenge_key());
+        let keys = NewKeys { root: next_root.as_ref(), challenge: challenge.as_ref(), shares: None };
+        commit_seal(self, term, &present, &new.config(recovery), keys, &what).await?;
         Ok(warning)
     }
 }
@@ -142,9 +153,11 @@ pub(super) async fn migrate(node: &Node, term: u64, key: &SealKey) -> Result<()>
     match node.seals.migration(&present)? {
         Some(Migration::ToShares) => {
             let params = ShareParams { shares: present.shares, threshold: present.threshold };
-            let config = key.wrap_root(&root_key(node).await?, params, &node.runtime.entropy);
+            let (root, next_root, challenge) = (root_key(node).await?, node.next_root_key(), key.challenge_key());
+            let config = key.wrap_root(next_root.as_ref().unwrap_or(&root), params, &node.runtime.entropy);
+            let keys = NewKeys { root: next_root.as_ref(), challenge: Some(&challenge), shares: None };
             let what = "the recovery keys are now unseal keys, and the KMS is no longer used";
-            commit_seal(node, term, &present, &config, Some(key), what).await
+            commit_seal(node, term, &present, &config, keys, what).await
         }
         _ if node.seals.is_ready_to_migrate(&present)? => {
             if let Some(absent) = node.change_seal(term, SealRequest::Migration).await? {
@@ -159,5 +172,5 @@ pub(super) async fn migrate(node: &Node, term: u64, key: &SealKey) -> Result<()>
 async fn root_key(node: &Node) -> Result<RootKey> {
     let stored = node.state.read_plain::<plain::RootKey>(Kind::RootKey).await?;
     let stored = stored.ok_or_else(|| Error::Internal("the root key's record is missing".into()))?;
-    Ok(RootKey::unwrap_under(&*node.barrier.keyring()?, &stored)?)
+    Ok(RootKey::unwrap_under(&node.require_unsealed().await?.keyring, &stored)?)
 }

@@ -6,9 +6,10 @@ use super::checks::SealCheck;
 use super::fetch_key::unwrap_with_any_kms;
 use super::members::ask_members;
 use crate::Node;
+use crate::seal::SealKey;
 use crate::seal::auto::{AutoSeal, RecoveryConfig, SealKeyCopy};
 use crate::seal::kms::{KmsError, RetryClass};
-use crate::seal::{self, SealKey};
+use crate::unseal::new_keys::NewKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
@@ -42,7 +43,7 @@ pub(super) async fn rewrap_rotated_keys(
     {
         return Err(Error::Unavailable(format!("{absent}. To go on without them, run `operator change-seal`")));
     }
-    commit_seal(node, term, present, &config, None, "the seal key was encrypted again").await
+    commit_seal(node, term, present, &config, NewKeys::default(), "the seal key was encrypted again").await
 }
 
 /// The caller has checked the seal.
@@ -66,13 +67,13 @@ pub(super) fn cluster_id(node: &Node) -> String {
     node.cached_secrets().map(|secrets| secrets.cluster.cluster_id.clone()).unwrap_or_default()
 }
 
-/// Replaces the record `present` in one commit. `new_key` is the seal key, if it changes.
+/// Replaces the record `present` in one commit.
 pub(super) async fn commit_seal(
     node: &Node,
     term: u64,
     present: &SealConfig,
     config: &SealConfig,
-    new_key: Option<&SealKey>,
+    new: NewKeys<'_>,
     what: &str,
 ) -> Result<()> {
     if config == present {
@@ -86,13 +87,7 @@ pub(super) async fn commit_seal(
         return Err(Error::Unavailable("the seal was changed in the meantime".into()));
     }
     txn.raw_txn().put_plain(key, codec::encode(config));
-    if let Some(new) = new_key {
-        // Challenges of joining nodes were created with the old key. A new cookie key makes them invalid.
-        let secret = |name: &[u8]| schema::key(Kind::ClusterSecret, name);
-        txn.put(secret(schema::CHALLENGE_KEY), &seal::init::encode(new.challenge_key().danger_expose()));
-        txn.put(secret(schema::COOKIE_KEY), &seal::init::encode(&node.runtime.entropy.bytes()));
-    }
-    node.state.commit(txn).await?;
+    node.commit_with_keys(txn, new).await?;
     tracing::warn!(kind = config.kind, "seal: {what}");
     node.runtime.trace.event("core", format_args!("seal changed to {}", config.kind));
     Ok(())
@@ -102,6 +97,7 @@ impl Seal {
     /// Returns a copy of the seal key that the KMS has encrypted. It must also decrypt the copy, as a test.
     pub async fn wrap_seal_key(&self, key: &SealKey, cluster: &str) -> Result<SealKeyCopy, KmsError> {
         let service = self.kms.as_ref().ok_or_else(|| KmsError::configuration("shares cannot encrypt the seal key"))?;
+        service.create_missing_key().await?;
         let wrapped = service.wrap(key.danger_expose(), cluster).await?;
         let back = service.unwrap(&wrapped).await?;
         match SealKey::from_slice(&back) {

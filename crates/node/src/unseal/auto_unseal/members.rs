@@ -13,12 +13,15 @@ use crate::seal::SealKey;
 use crate::seal::auto::{AutoSeal, without_root_key};
 use crate::seal::kms::{KmsError, RetryClass};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::records::plain::SealConfig;
+use holdfast_base::records::plain::{self, SealConfig};
 use holdfast_raft::join::{decode, encode};
 use holdfast_raft::transport::MessageKind;
 
 /// A member whose KMS needs longer counts as absent.
 const TRIAL_WAIT: Duration = Duration::from_secs(5);
+
+/// A member that gets a new root key only after its commit seals itself.
+const OFFER_WAIT: Duration = Duration::from_secs(2);
 
 const MIGRATION_WAIT: Duration = Duration::from_secs(20);
 
@@ -31,6 +34,16 @@ enum ChangeMessage {
     Migrate([u8; 32]),
     /// Like `Try`, but a receiver whose stanzas prepare no migration counts as absent.
     TryMigration(SealConfig),
+    /// The root key of the next commit, encrypted by the present keyring.
+    NextRoot(plain::RootKey),
+}
+
+/// Gives the next root key to all members, so that they stay unsealed if this node dies right after its commit.
+pub(crate) async fn offer_root_key(node: &Node, root: plain::RootKey) {
+    node.state.keep_offered_root_key(root.clone());
+    let message = encode(&ChangeMessage::NextRoot(root));
+    let (members, transport) = (node.raft.other_key_holders(), node.raft.transport());
+    join_all(members.keys().map(|id| transport.call(*id, MessageKind::SealChange, message.clone(), OFFER_WAIT))).await;
 }
 
 /// Lets the other members try a new seal, also the sealed ones. Returns a warning if some could not try it.
@@ -87,6 +100,10 @@ async fn receive(node: &Node, message: ChangeMessage) -> Result<Option<String>> 
                 Err(error) if error.remedy == RetryClass::Wait => Err(Error::Unavailable(error.text)),
                 tried => Ok(tried.err().map(|error| error.text)),
             }
+        }
+        ChangeMessage::NextRoot(root) => {
+            node.state.keep_offered_root_key(root);
+            Ok(None)
         }
         ChangeMessage::Migrate(key) => {
             let term = node.active_term().ok_or(Error::Standby)?;

@@ -9,6 +9,7 @@ use zeroize::Zeroizing;
 use super::*;
 use crate::seal::kms::{Kms, KmsError, WrappedKey};
 use crate::testing::{self, request};
+use crate::unseal::attempts::new_shares::SealReplacement;
 use crate::unseal::auto_unseal::change::SealRequest;
 use crate::unseal::auto_unseal::fetch_key::unwrap_with_any_kms;
 use crate::unseal::auto_unseal::{CheckSchedule, Seal};
@@ -269,4 +270,43 @@ async fn a_cluster_without_a_verifier_stores_one_from_the_next_shares() {
 
     node.store_learned_verifier(&config).await.unwrap();
     UnsealProgress::verify(made["keys"][2].as_str().unwrap(), &stored().await.verifier.unwrap()).unwrap();
+}
+
+/// Checks that neither the keyring nor the root key from before `change` decrypts a later record of these keys.
+async fn assert_replaces_all_keys(node: &Node, change: impl Future<Output = ()>) {
+    let root_record = async || node.state.read_plain::<plain::RootKey>(Kind::RootKey).await.unwrap().unwrap();
+    let old = node.require_unsealed().await.unwrap().keyring;
+    let old_root = RootKey::unwrap_under(&old, &root_record().await).unwrap();
+    change.await;
+    let stored = node.state.read_plain::<plain::Keyring>(Kind::Keyring).await.unwrap().unwrap();
+    assert!(Keyring::decrypt(&old_root, &stored).is_err());
+    assert!(RootKey::unwrap_under(&old, &root_record().await).is_err());
+    assert_eq!(node.require_unsealed().await.unwrap().keyring.active(), old.active() + 1);
+}
+
+#[tokio::test]
+async fn the_keys_before_a_rekey_decrypt_no_later_key() {
+    let node = start(&MemDisk::new()).await;
+    let made = node.init(&request(&json!({ "secret_shares": 1, "secret_threshold": 1 }))).await.unwrap();
+    let (key, config) = (key_from_response(&node, made, "keys").await, config_of(&node).await);
+    unseal_with_root_key(&node, &key.unwrap_root(&config).unwrap()).await.unwrap();
+    tokio::spawn(node.clone().follow_role());
+    wait_until("the node is active", || node.is_active()).await;
+    let params = crate::seal::ShareParams { shares: 1, threshold: 1 };
+    let made = crate::seal::rekey(&key, &config, node.next_root_key(), params, &node.runtime.entropy).unwrap();
+    let new = SealReplacement { seal: made.seal, replaces: config.check_key, backup: None };
+    let term = node.active_term().unwrap();
+    assert_replaces_all_keys(&node, async { node.replace_shares(term, &new).await.unwrap() }).await;
+}
+
+#[tokio::test]
+async fn a_migration_deletes_the_disabled_seal_and_its_keys() {
+    let (node, _) = start_active_with_kms().await;
+    let disabled = Seal { disabled: true, ..seal("first", Arc::default()) };
+    node.set_seals(vec![(1, disabled), (2, seal("second", Arc::default()))]);
+    let term = node.active_term().unwrap();
+    assert_replaces_all_keys(&node, async { drop(node.change_seal(term, SealRequest::Migration).await.unwrap()) })
+        .await;
+    let copies = AutoSeal::from_config(&config_of(&node).await).unwrap().unwrap().copies;
+    assert_eq!(copies.iter().map(|copy| copy.name.as_str()).collect::<Vec<_>>(), ["second"]);
 }
