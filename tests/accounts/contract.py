@@ -96,8 +96,7 @@ def check_deletion_orders(harness: Harness) -> None:
             for write in [mount.role] if part == "role" else mount.connection:
                 attempt(partial(mount.call, "DELETE", write.path))
         harness.cluster.call("DELETE", f"sys/mounts/{mount.path}")
-        wait_for(f"the account's end after the deletion of {order}", lambda mount=mount: not mount.usernames())
-        assert not harness.accepts(account), order
+        assert not mount.usernames() and not harness.accepts(account), order
 
 
 def check_special_characters(harness: Harness) -> None:

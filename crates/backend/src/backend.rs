@@ -14,6 +14,7 @@ use crate::lease::ErasedLeases;
 use crate::logical::endpoint::EndpointInfo;
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::objects::{CredentialSource, ObjectKind, Objects, StoredRecord};
+use crate::plugin::FindPluginUses;
 use crate::policy::aliases::{ObjectNames, PathAlias};
 use crate::reference_index::ReferenceIndex;
 use crate::{
@@ -126,6 +127,7 @@ pub struct Description<'a> {
     pub credentials: &'static [CredentialSource],
     /// The names for `plugin_name` that need no external plugin.
     pub database_plugins: &'static [&'static str],
+    pub find_plugin_uses: Option<FindPluginUses>,
     /// Converts a mount in a snapshot of Vault or OpenBao; `None` leaves such mounts out.
     pub importer: Option<&'static dyn Importer>,
     /// The objects that `migrate from-server` and `migrate compare` read; none leaves such mounts out.
@@ -159,6 +161,7 @@ impl Description<'_> {
         split_record: |_| None,
         credentials: &[],
         database_plugins: &[],
+        find_plugin_uses: None,
         importer: None,
         migrated_objects: &[],
     };
@@ -186,6 +189,12 @@ pub trait Periodic: Sync {
     /// must be short. Returns whether the next step should follow immediately.
     fn tick<'a>(&'a self, _call: Call<'a>) -> BoxResult<'a, bool> {
         Box::pin(ready(Ok(false)))
+    }
+
+    /// Like [`Periodic::due`], for a disabled mount with [`Accounts`] whose leases and intents have ended. The core repeats
+    /// the call, and keeps the mount's data, until it returns `None`. [`Call::kept`] is empty.
+    fn close<'a>(&'a self, _call: Call<'a>) -> BoxResult<'a, Option<Vec<ExternalIntent>>> {
+        Box::pin(ready(Ok(None)))
     }
 
     /// Returns true if [`Periodic::due`] and [`Periodic::tick`] have nothing to do until the mount's stored data changes,

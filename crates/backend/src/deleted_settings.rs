@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 use crate::intent::decode;
 use crate::logical::{Response, Result};
@@ -32,6 +33,26 @@ pub fn storage_key(key: &str) -> String {
 pub fn keep(call: &mut Call<'_>, key: &str, setting: &impl Serialize) {
     let deleted = DeletedSetting { setting: json!(setting), next_check: call.now.plus(CHECK_INTERVAL) };
     record::put(call.txn, &storage_key(key), &deleted);
+}
+
+/// Returns the key of the connection that has named this address before it got another one.
+pub fn former_key(address: &str) -> String {
+    format!("former/{}", hex::encode(Sha256::digest(address.trim_end_matches('/'))))
+}
+
+/// Keeps a connection for its leases if it gets another address. That may lead to a copy, so that their accounts exist at both.
+pub fn keep_if_moved(call: &mut Call<'_>, setting: &impl Serialize, address: &str, new_address: &str) {
+    if !address.is_empty() && former_key(address) != former_key(new_address) {
+        keep(call, &former_key(address), setting);
+    }
+}
+
+/// A former server keeps no lease while it is out of service, because after a failover it never returns.
+pub fn log_unreached_former(address: &str) {
+    tracing::warn!(
+        address,
+        "a former server of a connection is out of service: if it returns, remove the revoked accounts there"
+    );
 }
 
 pub async fn load<T: DeserializeOwned>(txn: &mut dyn MountTxn, key: &str) -> Result<Option<T>> {

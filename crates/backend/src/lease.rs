@@ -93,7 +93,8 @@ pub trait Leases: Sync {
         None
     }
 
-    /// Returns whether the revocation of this secret reads the deleted role that [`crate::deleted_settings::keep`] has under `key`.
+    /// Returns whether the revocation of this secret reads the deleted role or the former connection that
+    /// [`crate::deleted_settings::keep`] has under `key`.
     fn uses_deleted_role(&self, _secret: &Self::Secret, _key: &str) -> bool {
         false
     }

@@ -1,11 +1,13 @@
 //! External plugins, as the mount table and the database engine see them. The crate `plugins` runs them.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use crate::{Backend, BoxResult};
+use crate::{Backend, BoxResult, MountTxn};
 use holdfast_base::runtime::UnixTime;
+use holdfast_base::sync::Mutex;
 
 /// The cluster version of plugins. An older node would take their mounts and connections for those of a missing engine.
 pub const PLUGINS_VERSION: u32 = 8;
@@ -19,6 +21,22 @@ pub trait PluginHost: Send + Sync {
     /// # Errors
     /// `Invalid` if the plugin refuses the settings, which includes a failed login. Otherwise `Unavailable`.
     fn open_database<'a>(&'a self, settings: DatabaseSettings<'a>) -> BoxResult<'a, Arc<dyn PluginDatabase>>;
+
+    /// The memory of a mount would not do: disabling or tuning the mount clears it before the rollback.
+    fn recent_users(&self) -> &RecentUsers;
+}
+
+/// The ids of the latest intents, each with the name that a plugin has given to its user.
+pub type RecentUsers = Mutex<VecDeque<(String, String)>>;
+
+/// Returns the connections of a mount that name this plugin.
+pub type FindPluginUses = for<'a> fn(&'a mut dyn MountTxn, &'a str) -> BoxResult<'a, Vec<PluginUse>>;
+
+pub struct PluginUse {
+    /// The connection, as [`crate::Leases::revocation_setting`] names it.
+    pub setting: String,
+    pub version: String,
+    pub is_deleted: bool,
 }
 
 pub struct DatabaseSettings<'a> {

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderName, Method, StatusCode};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::{Call, ExternalContext, MountTxn, RenewalLimits, json as record};
+use holdfast_backend::{Call, ExternalContext, MountTxn, RenewalLimits, deleted_settings, json as record};
 use holdfast_base::url::UrlParts;
 use holdfast_outbound::cache::ClientCache;
 use holdfast_outbound::{Address, Http, Request, TlsFiles, TransportError, response_excerpt};
@@ -111,9 +112,32 @@ impl RestClient {
         !url.is_empty() && url != self.url
     }
 
-    /// Accepts that an account is missing, unless it may live on at the former address.
-    pub fn accept_absence(&self, created_at: &str) -> Result<()> {
+    /// Returns the connection that has created an account, if the present one has another address.
+    pub async fn load_former<T: DeserializeOwned>(
+        &self,
+        txn: &mut dyn MountTxn,
+        created_at: &str,
+    ) -> Result<Option<T>> {
         match self.has_moved_from(created_at) {
+            true => deleted_settings::load(txn, &deleted_settings::former_key(created_at)).await,
+            false => Ok(None),
+        }
+    }
+
+    /// Joins the deletions of an account at this address and at the former one. Each says whether the account has existed.
+    /// Fails if it may live on at the former address alone.
+    pub fn confirm_deletion(
+        &self,
+        created_at: &str,
+        present: Result<bool>,
+        former: Option<Result<bool>>,
+    ) -> Result<()> {
+        match former {
+            None => {}
+            Some(Err(Error::Unavailable(_))) => deleted_settings::log_unreached_former(created_at),
+            Some(former) => return present.and(former).map(drop),
+        }
+        match !present? && self.has_moved_from(created_at) {
             true => Err(Error::invalid(format!(
                 "the secret was created at {created_at}, and does not exist at {}: remove it there, and revoke the lease with -force",
                 self.url

@@ -67,6 +67,9 @@ pub struct PasswordChange<'a> {
     pub is_active_directory: bool,
 }
 
+/// The ids of OpenLDAP, Active Directory and 389 Directory Server, which outlast a rename.
+const ID_ATTRIBUTES: &str = "entryUUID objectGUID nsUniqueId";
+
 pub struct LdapConnection {
     stream: Stream,
     url: String,
@@ -281,6 +284,24 @@ impl LdapConnection {
     pub async fn read_entry(&mut self, dn: &str, attribute: &str, dereference: u32) -> Result<Option<SearchEntry>> {
         let search = Search { base: dn, filter: "(objectClass=*)", attribute };
         Ok(self.search_all_pages(&search, SearchScope::Entry, dereference).await?.pop())
+    }
+
+    /// Returns the id of an entry, if the directory shows one.
+    pub async fn read_id(&mut self, dn: &str, dereference: u32) -> Result<Option<Vec<u8>>> {
+        match self.read_entry(dn, ID_ATTRIBUTES, dereference).await {
+            Err(Error::Forbidden(_) | Error::Invalid(_)) => Ok(None),
+            found => Ok(found?.unwrap_or_default().bytes.into_iter().min()),
+        }
+    }
+
+    /// Returns the name of the entry below `base` that has this id, if the directory shows it.
+    pub async fn find_by_id(&mut self, base: &str, id: &[u8]) -> Result<Option<String>> {
+        let value = id.iter().map(|byte| format!("\\{byte:02x}")).collect::<Vec<_>>().concat();
+        let choices = ID_ATTRIBUTES.split(' ').map(|name| format!("({name}={value})")).collect::<Vec<_>>().concat();
+        match self.search(&Search { base, filter: &format!("(|{choices})"), attribute: ID_ATTRIBUTES }, 0).await {
+            Err(Error::Forbidden(_) | Error::Invalid(_)) => Ok(None),
+            found => Ok(found?.into_iter().find(|entry| entry.bytes.iter().any(|own| own == id)).map(|entry| entry.dn)),
+        }
     }
 
     /// Searches, in pages if the configuration has a page size or the directory does not return all entries at once.

@@ -16,7 +16,10 @@ use holdfast_backend::intent::decode;
 use holdfast_backend::logical::endpoint::{OperationHandler, delete, list, patch, read, update};
 use holdfast_backend::logical::route::AccessRule;
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::{Backend, BoxResult, Call, Description, ExternalContext, Leases, Logins, RenewalLimits};
+use holdfast_backend::{
+    Accounts, Backend, BoxResult, Call, Description, ExternalContext, ExternalResult, Leases, Logins, RecordWrite,
+    RenewalLimits,
+};
 use holdfast_base::runtime::UnixTime;
 use holdfast_core::request::plugin::PluginInstance;
 
@@ -69,7 +72,7 @@ impl Backend for Host {
     }
 
     fn describe(&self) -> Description<'_> {
-        Description { leases: Some(self), logins: Some(self), ..Description::PLAIN }
+        Description { accounts: Some(self), leases: Some(self), logins: Some(self), ..Description::PLAIN }
     }
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
@@ -79,6 +82,19 @@ impl Backend for Host {
             let renewed = self.instance_by_id(&outside.mount_id).await?.renew_login(&path, auth, connection).await?;
             Ok(login::encode(&renewed).into())
         })
+    }
+}
+
+/// The only intent is a secret without a lease, which its request could not revoke.
+impl Accounts for Host {
+    type Intent = Value;
+
+    async fn act(&self, _: Value, _: ExternalContext<'_>) -> Result<ExternalResult> {
+        Err(Error::Unsupported)
+    }
+
+    async fn undo(&self, secret: Value, outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
+        Leases::revoke(self, secret, outside.now, outside).await.map(|()| Vec::new())
     }
 }
 

@@ -32,7 +32,7 @@ use futures_util::future::BoxFuture;
 use catalog::PluginKind;
 use database::Databases;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::plugin::{DatabaseSettings, PluginDatabase, PluginHost};
+use holdfast_backend::plugin::{DatabaseSettings, PluginDatabase, PluginHost, RecentUsers};
 use holdfast_backend::{Backend, BoxResult};
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::TaskLock;
@@ -57,6 +57,7 @@ struct Host {
     core: OnceLock<WeakCore>,
     supervisor: Arc<Supervisor>,
     databases: Databases,
+    recent_users: RecentUsers,
     /// The job of a term may end only after the next one has begun.
     job: TaskLock,
 }
@@ -135,6 +136,10 @@ impl PluginHost for Host {
 
     fn open_database<'a>(&'a self, settings: DatabaseSettings<'a>) -> BoxResult<'a, Arc<dyn PluginDatabase>> {
         Box::pin(async move { Ok(self.databases.open(&self.core()?, settings).await? as _) })
+    }
+
+    fn recent_users(&self) -> &RecentUsers {
+        &self.recent_users
     }
 }
 

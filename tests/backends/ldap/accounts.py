@@ -162,6 +162,16 @@ class Directory(Service):
         # The last answer was that of the change, which may have been delayed instead.
         assert lease.account.username != f"lent-{mount.path}-0"
 
+    def check_moved_entry(self, harness: Harness) -> None:
+        mount = harness.mount()
+        lease, unit = mount.lease(), f"ou=moved-{mount.path},{ACCOUNTS}"
+        self.add(unit, objectClass="organizationalUnit")
+        with self.lock:
+            self.superuser.modify_dn(entry_of(lease.account.username), f"cn={lease.account.username}-2", new_superior=unit)
+        assert mount.usernames()
+        mount.revoke(lease)
+        assert not mount.usernames()
+
     def check_refusals_change_nothing(self, harness: Harness) -> None:
         mount = harness.mount()
         mount.call("POST", "role/app", {"creation_ldif": f"{mount.role.body['creation_ldif']}\n{membership_ldif('add', ADMINS)}"})
@@ -267,6 +277,25 @@ class Openldap(Directory):
         self.create_account(lease.account, mount.admin)
         wait_for("the revocation", lambda: mount.count_leases() == 0)
         assert not harness.accepts(lease.account)
+
+    def check_copied_directory(self, harness: Harness) -> None:
+        mount = harness.mount()
+        lease, port = mount.lease(), self.port + 1
+        (self.folder / "copy").mkdir()
+        (self.folder / "copy.conf").write_text(SLAPD_CONFIG.replace("directory .", "directory copy"))
+        entries = subprocess.run(["/usr/sbin/slapcat", "-f", "slapd.conf"], cwd=self.folder, check=True, capture_output=True).stdout
+        subprocess.run(["/usr/sbin/slapadd", "-f", "copy.conf"], cwd=self.folder, check=True, input=entries)
+        self.spawn(["/usr/sbin/slapd", "-f", "copy.conf", "-h", f"ldap://127.0.0.1:{port}", "-d", "none"])
+
+        def is_at_copy() -> bool:
+            with suppress(LDAPCommunicationError, LDAPInvalidCredentialsResult):
+                return LdapSession(port, entry_of(lease.account.username), lease.account.password).works()
+            return False
+
+        wait_for("the copy", is_at_copy)
+        mount.call("POST", "config", self.address_fields(port))
+        mount.revoke(lease)
+        assert not harness.accepts(lease.account) and not is_at_copy()
 
     def check_entry_with_a_child(self, harness: Harness) -> None:
         mount = harness.mount()

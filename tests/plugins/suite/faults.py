@@ -68,6 +68,37 @@ def check_reload_during_request(world: World) -> None:
     assert server.witness.count("revoke", "ticket/slow") == 1
 
 
+def check_disable_during_request(world: World) -> None:
+    """The first revocation fails too."""
+    server = start(world.holdfast())
+    witness, pid = server.witness, process_id(server)
+    hold = witness.holds.setdefault("ticket/late", threading.Event())
+    witness.refused.add("revoke")
+    with ThreadPoolExecutor(1) as pool:
+        request = pool.submit(server.send, "GET", "engine/ticket/late")
+        wait_for("the request", lambda: witness.count("issue", "ticket/late"))
+        server.cluster.call("DELETE", "sys/mounts/engine")
+        assert not wait([request], timeout=3).done, "the plugin was stopped during its request"
+        hold.set()
+        assert request.result().status == 500
+    wait_for("a second revocation", lambda: witness.count("revoke", "ticket/late") > 1, 30)
+    witness.refused.clear()
+    wait_for("the end of the plugin", lambda: has_ended(pid))
+
+
+def check_disable_during_creation_of_a_user(world: World) -> None:
+    server = start(world.holdfast())
+    witness = server.witness
+    hold = witness.holds.setdefault("set-user", threading.Event())
+    with ThreadPoolExecutor(1) as pool:
+        request = pool.submit(server.send, "GET", "database/creds/app")
+        wait_for("the user", lambda: len(witness.passwords) > 1)
+        server.cluster.call("DELETE", "sys/mounts/database")
+        hold.set()
+        assert request.result().status == 503
+    wait_for("the removal of the user", lambda: len(witness.passwords) == 1, 30)
+
+
 def check_confinement(world: World) -> None:
     reached = []
     for server in start(world.vault()), start(world.holdfast()):

@@ -177,6 +177,20 @@ def check_database_settings(world: World) -> None:
     assert server.send("POST", "database/rotate-root/keyed", {}).status == 400 and server.witness.passwords == {"admin": "first"}
 
 
+def check_registration_of_a_connection(world: World) -> None:
+    server = world.holdfast()
+    server.cluster.initialize()
+    server.mount_own()
+    path = "sys/plugins/catalog/database/own-database"
+    path += "?version=" + next(it["version"] for it in server.read("sys/plugins/catalog")["data"]["detailed"] if it["name"] == "own-database")
+    assert "database/config/main" in str(server.send("DELETE", path).body)
+    lease = server.read("database/creds/app")["lease_id"]
+    server.cluster.call("DELETE", "database/config/main")
+    assert server.send("DELETE", path).status == 400
+    server.write("sys/leases/revoke", lease_id=lease, sync=True)
+    assert server.send("DELETE", path).status == 204
+
+
 def check_move_from_vault(world: World) -> None:
     old, new = world.vault(), world.holdfast()
     old.cluster.initialize()

@@ -27,7 +27,7 @@ class Witness(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), WitnessHandler)
         self.events: list[tuple[str, Json]] = []
         self.passwords = {"admin": "first"}
-        # A request for a ticket with such a path waits for the event.
+        # A request for a ticket with such a path, or with `set-user` for a user, waits for the event.
         self.holds: dict[str, threading.Event] = {}
         self.refused: set[str] = set()
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -44,6 +44,8 @@ class Witness(ThreadingHTTPServer):
             self.holds[details["path"]].wait()
         if event == "set-user":
             self.passwords[details["username"]] = details["password"]
+            if event in self.holds:
+                self.holds[event].wait()
         if event == "delete-user":
             self.passwords.pop(details["username"], None)
         return event not in self.refused and (event != "log-in" or self.passwords.get(details["username"]) == details["password"])

@@ -39,6 +39,8 @@ pub struct Response {
     pub flat: bool,
     /// Whether the request has started the upgrade of a mount. The answer then waits a moment for its end.
     pub upgrades: bool,
+    /// The UUID of a mount that the request has disabled. The answer then waits for the end of its accounts.
+    pub disabled_mount: Option<Box<[u8; 16]>>,
     /// Whether the list in `data` has more keys after the last one. The core reads them with `after`.
     pub more: bool,
     /// A body that replaces the envelope (metrics, seal status).

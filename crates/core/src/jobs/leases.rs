@@ -538,6 +538,25 @@ fn fit_into_entry(mut keys: Vec<Bytes>) -> Vec<Bytes> {
     keys
 }
 
+/// Waits until the leases of a disabled mount have ended, because a script may next take away the engine's access. Returns a
+/// warning if one has failed, or if the client would not wait any longer.
+pub(crate) async fn await_mount_leases(core: &Core, mount: &MountId) -> Option<String> {
+    let ended = async {
+        core.node.work_signal.notify_one();
+        let due = vec![[keys::mount_prefix(Kind::LeaseDue, mount).to_vec()]];
+        while core.node.active_term().is_some()
+            && core.raft.state().are_prefixes_empty(due.clone()).await.is_ok_and(|is_empty| is_empty != [true])
+        {
+            tokio::time::sleep(holdfast_base::limits::ACTIVE_POLL).await;
+        }
+    };
+    let _ = tokio::time::timeout(holdfast_base::limits::OUTSIDE / 2, ended).await;
+    (has_leases(core, mount).await != Ok(false)).then(|| {
+        "some accounts of the mount still exist: keep its access to their service until the server has revoked them"
+            .into()
+    })
+}
+
 pub(crate) async fn has_leases(core: &Core, mount: &MountId) -> Result<bool> {
     let left = [Kind::LeaseDue, Kind::LeaseRetry].map(|kind| keys::mount_prefix(kind, mount).to_vec());
     Ok(core.raft.state().are_prefixes_empty(vec![left]).await? != [true])

@@ -15,11 +15,13 @@ use crate::request::issued_token;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::plugin::PluginHost;
 use holdfast_backend::policy::aliases::find_denial;
-use holdfast_backend::{BoxResult, Login, NewLease, RenewalLimits};
+use holdfast_backend::{BoxResult, ExternalIntent, Login, NewLease, RenewalLimits};
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_node::audit::entry::IssuedToken;
 use holdfast_node::identity::resolve::Identity;
+use holdfast_node::mounts::intents::{IntentGuard, StoredIntent, encode};
 use holdfast_node::mounts::table::Mount;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -102,6 +104,8 @@ impl Core {
     ) -> Result<(Response, Option<Box<IssuedToken>>)> {
         let AuthorizedRequest { mount, rest: path, operation, caller, .. } = authorized;
         let instance = self.plugin_instance(mount).await?;
+        // If the mount is disabled after the following check, it keeps its data and its process until this request has ended.
+        let _under_way = IntentGuard::new(&self.mounts.intents, self.mounts.new_intent_key(&mount.uuid));
         if txn.raw_txn().is_outdated().await? {
             return Err(Error::Conflict);
         }
@@ -132,6 +136,7 @@ impl Core {
         if let Some(lease) = &answer.lease
             && let instance = self.plugin_instance(mount).await.unwrap_or(instance)
             && let Err(failure) = instance.revoke(&lease.secret, self.lease_time()).await
+            && self.revoke_later(epoch, mount, &lease.secret).await.is_err()
         {
             mark("plugin-secret-without-lease");
             tracing::error!(
@@ -149,6 +154,19 @@ impl Core {
             }
             error => error,
         })
+    }
+
+    /// Leaves a secret without a lease to the rollback job.
+    async fn revoke_later(&self, epoch: u64, mount: &Mount, secret: &Value) -> Result<()> {
+        let intent = encode(&ExternalIntent(secret.clone()))?;
+        let mut txn = self.state.begin_in(&self.node.require_unsealed().await?, NamespaceId::ROOT);
+        txn.raw_txn().bind_to_epoch(epoch);
+        txn.raw_txn().allow_disk_reserve();
+        txn.put_record(
+            self.mounts.new_intent_key(&mount.uuid),
+            &StoredIntent { intent, late_until: UnixTime(0), given_up: true },
+        );
+        self.state.commit(txn).await
     }
 
     async fn commit_plugin_answer(

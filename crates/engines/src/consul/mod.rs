@@ -12,7 +12,8 @@ mod token;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::logical::Result;
 use holdfast_backend::{
-    Accounts, Backend, Description, ExternalContext, ExternalResult, Leases, MountTxn, RecordWrite, RenewalLimits,
+    Accounts, Backend, BoxResult, Call, Description, ExternalContext, ExternalResult, Leases, MountTxn, Periodic,
+    RecordWrite, RenewalLimits, deleted_settings,
 };
 use holdfast_base::runtime::UnixTime;
 use token::{LeasedToken, NewToken};
@@ -32,11 +33,23 @@ impl Backend for Consul {
         Description {
             accounts: Some(&Tokens),
             leases: Some(&Tokens),
+            periodic: Some(self),
             uses_host: true,
+            unnamed_records: &[deleted_settings::FOLDER],
             importer: Some(&Consul),
             migrated_objects: import::KINDS,
             ..Description::PLAIN
         }
+    }
+}
+
+impl Periodic for Consul {
+    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
+        Box::pin(deleted_settings::are_none_left(call.txn))
+    }
+
+    fn tick<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
+        Box::pin(deleted_settings::remove_next_unneeded(call, &Tokens))
     }
 }
 
@@ -67,5 +80,9 @@ impl Leases for Tokens {
 
     fn revocation_setting(&self, _: &LeasedToken) -> Option<String> {
         Some(settings::ACCESS.into())
+    }
+
+    fn uses_deleted_role(&self, secret: &LeasedToken, key: &str) -> bool {
+        key == deleted_settings::former_key(&secret.url)
     }
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::rest::{LeaseConfig, TlsSettings, check_url};
 use holdfast_backend::logical::{Error, Request, Response, Result};
-use holdfast_backend::{Call, MountTxn, json as record};
+use holdfast_backend::{Call, MountTxn, deleted_settings, json as record};
 
 pub(super) const ACCESS: &str = "config/access";
 pub(super) const ROLES: &str = "roles/";
@@ -38,7 +38,7 @@ pub(super) async fn read_access(call: Call<'_>) -> Result<Response> {
     Ok(Response::data(json!({ "address": address, "scheme": scheme })))
 }
 
-pub(super) async fn write_access(call: Call<'_>) -> Result<Response> {
+pub(super) async fn write_access(mut call: Call<'_>) -> Result<Response> {
     let access = Access {
         address: call.request.required_text("address")?,
         scheme: call.request.text("scheme")?.filter(|scheme| !scheme.is_empty()).unwrap_or_else(|| "http".into()),
@@ -48,6 +48,9 @@ pub(super) async fn write_access(call: Call<'_>) -> Result<Response> {
     check_url("address", &access.url(), "a host and a port, such as consul.example.com:8501")?;
     if access.tls.to_files() != Default::default() && !access.url().starts_with("https://") {
         return Err(Error::field("scheme", "expected https, because the request has certificates"));
+    }
+    if let Some(former) = record::get::<Access>(call.txn, ACCESS).await? {
+        deleted_settings::keep_if_moved(&mut call, &former, &former.url(), &access.url());
     }
     record::put(call.txn, ACCESS, &access);
     Ok(Response::empty())

@@ -51,3 +51,18 @@ async fn only_consul_itself_proves_that_a_token_is_missing() {
         assert_eq!(revoked.is_ok(), is_revoked, "{status} {text} {knows_engine} {url}");
     }
 }
+
+#[tokio::test]
+async fn a_token_ends_at_both_addresses_of_a_moved_connection() {
+    // The former Consul works, refuses the engine, or fails.
+    for (status, is_revoked) in [(200, true), (403, true), (500, false)] {
+        let mut mount = mount(json!({ "consul_policies": "a" }));
+        mount.update("config/access", json!({ "address": "copy.test", "token": "new" })).unwrap();
+        let server = FakeWebServer::new(move |request| {
+            make_response(if request.header("x-consul-token") == "new" { 200 } else { status }, "true")
+        });
+        let secret = json!({ "accessor": "a", "namespace": "", "partition": "", "url": "http://consul.test" });
+        assert_eq!(mount.revoke(&secret, &server.runtime()).await.is_ok(), is_revoked, "{status}");
+        assert_eq!(server.take_requests().iter().filter(|request| request.line.starts_with("DELETE")).count(), 2);
+    }
+}

@@ -4,7 +4,7 @@ use http::{HeaderName, Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::settings::{self, Role};
+use super::settings::{self, Access, Role};
 use crate::rest::{LeaseConfig, RestClient};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, NewLease};
@@ -42,8 +42,12 @@ pub(super) async fn begin_creation(call: Call<'_>, name: &str) -> Result<Effect>
 
 async fn connect(outside: &mut ExternalContext<'_>) -> Result<RestClient> {
     let access = settings::load_access(outside.data).await?;
+    Ok(build_client(access, outside))
+}
+
+fn build_client(access: Access, outside: &ExternalContext<'_>) -> RestClient {
     let (url, tls) = (access.url(), access.tls.to_files());
-    Ok(RestClient::new(outside, "Consul", &url, tls, (HeaderName::from_static("x-consul-token"), access.token)))
+    RestClient::new(outside, "Consul", &url, tls, (HeaderName::from_static("x-consul-token"), access.token))
 }
 
 impl NewToken {
@@ -108,11 +112,21 @@ impl LeasedToken {
     }
 
     pub async fn delete(self, mut outside: ExternalContext<'_>) -> Result<()> {
-        let (client, path) = (connect(&mut outside).await?, self.path(&format!("/{}", percent_encode(&self.accessor))));
+        let client = connect(&mut outside).await?;
+        let present = self.delete_at(&client).await;
+        let former = match client.load_former(outside.data, &self.url).await? {
+            Some(access) => Some(self.delete_at(&build_client(access, &outside)).await),
+            None => None,
+        };
+        client.confirm_deletion(&self.url, present, former)
+    }
+
+    /// Returns false if another Consul than the creating one lacks the token.
+    async fn delete_at(&self, client: &RestClient) -> Result<bool> {
+        let path = self.path(&format!("/{}", percent_encode(&self.accessor)));
         // An older Consul confirms the deletion of a token that it never had.
-        if client.has_moved_from(&self.url) && client.send(Method::GET, &path, None).await?.status != StatusCode::OK {
-            return client.accept_absence(&self.url);
-        }
+        let is_known =
+            !client.has_moved_from(&self.url) || client.send(Method::GET, &path, None).await?.status == StatusCode::OK;
         let reply = client.send(Method::DELETE, &path, None).await?;
         let is_deleted = match reply.status {
             StatusCode::OK => reply.json() == true,
@@ -122,6 +136,6 @@ impl LeasedToken {
             }
             _ => false,
         };
-        if is_deleted { Ok(()) } else { Err(client.refusal(&reply, &reply.text())) }
+        if is_deleted { Ok(is_known) } else { Err(client.refusal(&reply, &reply.text())) }
     }
 }

@@ -1,5 +1,6 @@
 //! Connections to databases: their settings and the passwords of their users.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -71,6 +72,9 @@ pub(super) struct Connection {
     /// The servers before their first change. Imported leases and those from before 0.6.0 were created there.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub first_servers: String,
+    /// How often the servers have changed. Each change keeps the connection before it under its [`former_name`].
+    #[serde(skip_serializing_if = "is_zero")]
+    pub moves: u32,
     /// Set if an external plugin has the name `kind`. `other` then has all its settings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plugin_version: Option<String>,
@@ -129,6 +133,15 @@ impl Verification {
 /// Returns the storage key of a connection.
 pub(super) fn connection_key(name: &str) -> String {
     format!("{CONFIGS}{name}")
+}
+
+/// Returns the name among the deleted connections of a connection as it was before the move with this number.
+pub(super) fn former_name(name: &str, number: impl Display) -> String {
+    format!("{name}/{number}")
+}
+
+pub(super) fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 /// Loads a connection with its password.
@@ -197,6 +210,12 @@ impl Connection {
     pub fn reaches(&self, servers: &str) -> bool {
         let present = self.servers();
         servers.split_terminator(',').all(|server| present.split(',').any(|own| own == server))
+    }
+
+    /// Only in MongoDB does each database of a server have its own users.
+    pub fn has_same_users(&self, other: &Connection) -> bool {
+        let servers = self.servers();
+        !servers.is_empty() && servers == other.servers() && (self.kind != mongodb::KIND.name || self.url == other.url)
     }
 
     /// Returns whether the connection verifies TLS because it leads to another host, and its URL makes no choice.
@@ -360,11 +379,10 @@ pub(super) async fn reload(call: Call<'_>, plugin: &str) -> Result<Response> {
 }
 
 /// Stores a connection. Logs in to the database first, unless `verify_connection` is false.
-pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
+pub(super) async fn write(mut call: Call<'_>, name: &str) -> Result<Effect> {
     let request = call.request;
     let before: Option<Connection> = json::get(call.txn, &connection_key(name)).await?;
     let before = before.unwrap_or(Connection { defaults_to_tls: true, ..Connection::default() });
-    let servers_before = before.servers();
     let user_before = (before.url.clone(), before.username.clone());
     let mut root: RootPassword = json::get(call.txn, &root_password_key(name)).await?.unwrap_or_default();
     let plugin_name = statements::required_text(request, "plugin_name", &before.kind)?;
@@ -416,7 +434,8 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         sends_settings: true,
         is_unverified: request.flag(VERIFY.name)?.map_or(before.is_unverified, |verifies| !verifies),
         defaults_to_tls: before.defaults_to_tls,
-        first_servers: before.first_servers,
+        first_servers: String::new(),
+        moves: 0,
         plugin_version: (kind.protocol == Protocol::Plugin)
             .then(|| given_version.clone().or(was_plugin).unwrap_or_default()),
     };
@@ -432,10 +451,6 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         _ => {}
     }
     let is_plugin = connection.plugin_version.is_some();
-    let has_moved = !connection.reaches(&servers_before);
-    if has_moved && connection.first_servers.is_empty() {
-        connection.first_servers = servers_before;
-    }
     let is_new_user = (&user_before.0, &user_before.1) != (&connection.url, &connection.username);
     if connection.implies_tls() {
         call.txn.need_version(TLS_DEFAULT_VERSION);
@@ -466,6 +481,7 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         details.retain(|name, _| name != "username" && name != "password");
         opening.connection.other = details;
     }
+    keep_former_servers(&mut call, name, &mut opening.connection).await?;
     call.txn.delete(&deleted_settings::storage_key(&connection_key(name)));
     BY_PLUGIN.store(call.txn, name, Some(&json::encode(&opening.connection))).await?;
     json::put(call.txn, &root_password_key(name), &opening.root);
@@ -475,18 +491,37 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         ignores_version.then_some(ONE_VERSION),
         has_password.then_some(PASSWORD_IN_URL),
         repeats_names.then_some(REPEATED_NAMES),
-        has_moved.then_some(MOVED),
     ];
     Ok(warnings.into_iter().flatten().fold(Response::empty(), Response::warn).into())
+}
+
+/// Keeps the stored or deleted connection for its leases if `new` leaves its servers. The new ones may be a copy, so that a user
+/// exists at both.
+async fn keep_former_servers(call: &mut Call<'_>, name: &str, new: &mut Connection) -> Result<()> {
+    let mut former = match load_for_revocation(call.txn, name).await {
+        Err(Error::Invalid(_)) => return Ok(()),
+        found => found?,
+    };
+    (new.first_servers, new.moves) = (former.connection.first_servers.clone(), former.connection.moves);
+    let servers = former.connection.servers();
+    if new.reaches(&servers) {
+        return Ok(());
+    }
+    if new.first_servers.is_empty() {
+        new.first_servers = servers;
+    }
+    former.name = former_name(name, new.moves);
+    // An idle session would keep an operator from dropping the former database.
+    former.connection.other.insert("max_idle_connections".into(), json!(-1));
+    deleted_settings::keep(call, &connection_key(&former.name), &former);
+    new.moves += 1;
+    Ok(())
 }
 
 const PASSWORD_IN_URL: &str = "connection_url contains a password, which cannot be rotated: replace it by \
                                {{password}}, and put it into the field password";
 
 const ONE_VERSION: &str = "plugin_version has no effect: a built-in plugin has only one version";
-
-const MOVED: &str =
-    "connection_url names other servers: existing leases end there, and no longer at the former servers";
 
 const AUTHENTICATION: &str = "password_authentication";
 const HASHED: &str = "scram-sha-256";

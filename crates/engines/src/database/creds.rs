@@ -107,6 +107,7 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
         auth_databases: mongodb::user_databases(&[&role.creation]),
         may_define_objects: is_mysql && mysql_users::grants_definitions(&role.creation),
         servers: connection.servers(),
+        moves: connection.moves,
     };
     let (creation, max_ttl) = (role.creation, role.max_ttl);
     Ok(Effect::Act(ExternalIntent(to_json(&DatabaseTask::Create {

@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::config::{self, Connection};
 use super::mongodb::{self, UserCommand};
-use super::sessions::{self, Command, DatabaseError, DatabaseKind, Protocol};
+use super::sessions::{self, Command, DatabaseError, DatabaseKind, MysqlScan, Protocol};
 use super::{mysql_users, plugin, postgres, redis, role, statements};
 use crate::template::log_kept_user;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::plugin::UserChange;
-use holdfast_backend::{ExternalContext, MountTxn};
+use holdfast_backend::{ExternalContext, MountTxn, deleted_settings};
 use holdfast_base::runtime::UnixTime;
 
 /// Extra time that a user may log in after the lease ends, because the database's clock may differ.
@@ -22,7 +22,7 @@ const UNKNOWN_HOST: &str = "the host of the user is unknown: grant the connectio
                             host in the role's revocation_statements";
 
 /// A leased user, with all that is needed to renew and to remove it, even if the role was deleted.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LeasedUser {
     pub database: String,
     pub username: String,
@@ -46,6 +46,9 @@ pub(super) struct LeasedUser {
     /// The servers of the connection at the creation; empty for an imported lease, and for one from before 0.6.0.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub servers: String,
+    /// [`Connection::moves`] at the creation.
+    #[serde(default, skip_serializing_if = "config::is_zero")]
+    pub moves: u32,
     /// Whether the name has no random part, so that the role's own statements may let several leases share the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub may_be_shared: Option<bool>,
@@ -75,36 +78,99 @@ impl LeasedUser {
         LeasedUser { servers: connection.servers(), has_unknown_hosts: false, ..self }.revoke(outside).await
     }
 
-    /// Removes the user, or makes sure that it does not exist. If the database refuses the removal, the user loses its
-    /// access anyway, and the error keeps the lease for a later attempt.
-    pub async fn revoke(mut self, outside: &mut ExternalContext<'_>) -> Result<()> {
+    /// Removes the user from each server that the connection has named since the creation, or makes sure that it does not
+    /// exist. If a database refuses the removal, the user loses its access anyway, and the error keeps the lease for a later
+    /// attempt.
+    pub async fn revoke(self, outside: &mut ExternalContext<'_>) -> Result<()> {
         let connection = config::load_for_revocation(outside.data, &self.database).await?.connection;
-        if connection.plugin_version.is_some() {
-            let change = UserChange::Delete { user: &self.username, statements: &self.revocation };
-            return Ok(plugin::send(outside, &self.database, change).await.map(drop)?);
+        let created_at = if self.servers.is_empty() { &connection.first_servers } else { &self.servers };
+        let mut user = self.clone();
+        let mut was_found = match user.is_missing(outside, &connection, !connection.reaches(created_at)).await {
+            Ok(is_missing) => user.remove(outside, &connection, is_missing).await.map(|()| !is_missing),
+            Err(failure) => Err(failure),
+        };
+        for number in self.moves..connection.moves {
+            let former = LeasedUser { database: config::former_name(&self.database, number), ..self.clone() };
+            let was_origin = Box::pin(former.revoke_at_former(outside, created_at)).await;
+            was_found = was_found.and_then(|was_found| Ok(was_origin? || was_found));
         }
-        let has_own = !statements::are_blank(&self.revocation);
-        let may_stay = self.may_be_shared(&connection, outside)? && !self.has_time_in_name;
-        let protocol = connection.database_kind()?.protocol;
-        let created_at = if self.servers.is_empty() { connection.first_servers.clone() } else { self.servers.clone() };
-        let has_moved = !connection.reaches(&created_at);
-        let must_search = has_moved || protocol == Protocol::Mysql && self.has_unknown_hosts;
-        if must_search && !(may_stay && has_own) && !self.locate(outside, protocol).await? && has_moved {
-            return Err(Error::invalid(format!(
-                "the user {:?} was created at {}, and does not exist at {}: remove it there, and revoke the lease with -force",
-                self.username,
-                created_at,
-                connection.servers()
-            )));
+        if was_found? {
+            return Ok(());
         }
-        Ok(match protocol {
-            Protocol::Postgres => self.revoke_at_postgres(outside, may_stay).await,
-            Protocol::Mysql => self.revoke_at_mysql(outside, may_stay).await,
-            Protocol::Mongodb => self.revoke_at_mongodb(outside, may_stay).await,
-            Protocol::Redis | Protocol::Plugin => {
-                self.send(outside, Command::Redis(redis::UserCommand::Delete { user: &self.username })).await.map(drop)
+        Err(Error::invalid(format!(
+            "the user {:?} was created at {}, and does not exist at {}: remove it there, and revoke the lease with -force",
+            self.username,
+            created_at,
+            connection.servers()
+        )))
+    }
+
+    /// Returns whether the user is now gone from the servers `created_at`.
+    async fn revoke_at_former(
+        mut self,
+        outside: &mut ExternalContext<'_>,
+        created_at: &str,
+    ) -> Result<bool, DatabaseError> {
+        let former = match config::load_for_revocation(outside.data, &self.database).await {
+            Err(Error::Invalid(_)) => return Ok(false),
+            found => found?,
+        };
+        if sessions::is_in_service(outside.runtime, outside.kept, &former).await {
+            match self.is_missing(outside, &former.connection, true).await {
+                // A replica gets the removal from its primary.
+                Err(DatabaseError::ReadOnly(_)) => {}
+                is_missing => {
+                    self.remove(outside, &former.connection, is_missing?).await?;
+                    return Ok(former.connection.reaches(created_at));
+                }
             }
-        }?)
+        }
+        deleted_settings::log_unreached_former(&former.connection.servers());
+        Ok(false)
+    }
+
+    /// Searches for the user only if that is needed. A user that is missing where it was created needs no other treatment.
+    async fn is_missing(
+        &mut self,
+        outside: &mut ExternalContext<'_>,
+        connection: &Connection,
+        has_moved: bool,
+    ) -> Result<bool, DatabaseError> {
+        let protocol = connection.database_kind()?.protocol;
+        let must_search = has_moved || protocol == Protocol::Mysql && self.has_unknown_hosts;
+        if !must_search
+            || protocol == Protocol::Plugin
+            || self.may_stay(connection, outside)? && !statements::are_blank(&self.revocation)
+        {
+            return Ok(false);
+        }
+        Ok(!self.locate(outside, protocol).await? && has_moved)
+    }
+
+    /// Sessions of MySQL and the file of Redis may outlast a user that an earlier attempt has removed.
+    async fn remove(
+        &self,
+        outside: &mut ExternalContext<'_>,
+        connection: &Connection,
+        is_missing: bool,
+    ) -> Result<(), DatabaseError> {
+        let (user, may_stay) = (self.username.as_str(), self.may_stay(connection, outside));
+        match connection.database_kind()?.protocol {
+            Protocol::Postgres | Protocol::Mongodb if is_missing => Ok(()),
+            Protocol::Mysql if is_missing => self.end_mysql_sessions(outside).await,
+            Protocol::Postgres => self.revoke_at_postgres(outside, may_stay?).await,
+            Protocol::Mysql => self.revoke_at_mysql(outside, may_stay?).await,
+            Protocol::Mongodb => self.revoke_at_mongodb(outside, may_stay?).await,
+            Protocol::Redis => self.send(outside, Command::Redis(redis::UserCommand::Delete { user })).await.map(drop),
+            Protocol::Plugin => {
+                let change = UserChange::Delete { user, statements: &self.revocation };
+                plugin::send(outside, &self.database, change).await.map(drop)
+            }
+        }
+    }
+
+    fn may_stay(&self, connection: &Connection, outside: &ExternalContext<'_>) -> Result<bool> {
+        Ok(self.may_be_shared(connection, outside)? && !self.has_time_in_name)
     }
 
     fn may_be_shared(&self, connection: &Connection, outside: &ExternalContext<'_>) -> Result<bool> {
@@ -232,8 +298,12 @@ impl LeasedUser {
             }
             (_, locked) => locked,
         };
-        let ended = self.send(outside, Command::EndMysqlSessions { user: &self.username }).await;
-        removed.and(locked).and(ended.map(drop))
+        let ended = self.end_mysql_sessions(outside).await;
+        removed.and(locked).and(ended)
+    }
+
+    async fn end_mysql_sessions(&self, outside: &mut ExternalContext<'_>) -> Result<(), DatabaseError> {
+        sessions::run_scan(outside, &self.database, MysqlScan::EndSessions, &self.username).await.map(drop)
     }
 
     async fn remove_at_mysql(
@@ -268,9 +338,16 @@ impl LeasedUser {
         outcome: MysqlRemoval,
     ) -> Result<MysqlRemoval, DatabaseError> {
         let statements = &statements::fill_placeholders(statements, &self.placeholders(""))?;
-        let definer = self.may_define_objects.then_some(self.username.as_str());
-        let reasons = self.send(outside, Command::RemoveMysqlUser { statements, definer }).await?;
-        let Some(reason) = reasons.first() else { return Ok(outcome) };
+        let (mut definer, mut reason) = (self.may_define_objects.then_some(self.username.as_str()), None);
+        // The role's own statements may drop the objects first, so their search comes directly before `DROP USER`.
+        if let Some(user) = definer.take_if(|_| matches!(outcome, MysqlRemoval::Dropped)) {
+            let definers = sessions::run_scan(outside, &self.database, MysqlScan::ListDefiners, user).await;
+            reason = mysql_users::find_reason_to_keep(definers, user)?;
+        }
+        if reason.is_none() {
+            reason = self.send(outside, Command::RemoveMysqlUser { statements, definer }).await?.pop();
+        }
+        let Some(reason) = reason else { return Ok(outcome) };
         tracing::warn!(
             database = self.database,
             user = self.username,

@@ -18,6 +18,7 @@ pub mod redis;
 mod role;
 mod routes;
 mod sessions;
+mod shared_step;
 mod split;
 mod statements;
 #[cfg(test)]
@@ -81,6 +82,7 @@ impl Backend for Database {
             unnamed_records: &["locks/", deleted_settings::FOLDER, config::BY_PLUGIN.entries],
             reference_indexes: &[config::BY_PLUGIN],
             database_plugins: &sessions::KIND_NAMES,
+            find_plugin_uses: Some(plugin::find_uses),
             importer: Some(&Database),
             migrated_objects: import::KINDS,
             ..Description::PLAIN
@@ -155,7 +157,9 @@ impl Leases for DatabaseUsers {
 
     fn uses_deleted_role(&self, secret: &LeasedUser, key: &str) -> bool {
         let name = key.strip_prefix(&role::former_role_key(&secret.database, ""));
+        let number = key.strip_prefix(&config::connection_key(&config::former_name(&secret.database, "")));
         name.is_some_and(|name| secret.role.is_empty() || secret.role == name)
+            || number.is_some_and(|number| number.parse().is_ok_and(|number: u32| number >= secret.moves))
     }
 }
 

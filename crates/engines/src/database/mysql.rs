@@ -179,7 +179,7 @@ impl Session {
         while let Some(statement) = take_statement(&mut statements, Dialect::Mysql { has_escapes: self.has_escapes() })
         {
             if let Some(user) = definer.filter(|_| mysql_users::begins_with(statement, ["DROP", "USER"])) {
-                reason = mysql_users::find_reason_to_keep(self, user).await?;
+                reason = mysql_users::find_reason_to_keep(self.query(mysql_users::LIST_DEFINERS).await, user)?;
                 if reason.is_some() {
                     continue;
                 }

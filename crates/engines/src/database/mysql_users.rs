@@ -26,6 +26,17 @@ const KILL_STATEMENTS: [&str; 3] = ["KILL", "CALL mysql.rds_kill", "CALL mysql.a
 const HIDDEN_SESSIONS: &str = "SELECT id FROM information_schema.processlist WHERE command IN ('Query', 'Execute') \
     AND id <> CONNECTION_ID() AND (INSTR(host, '%') OR host LIKE 'localhost:%') /*!80022 AND NOT @@performance_schema */";
 
+/// Returns `NAME@HOST` of each definer. MariaDB opens the file of each table for this search, so it has a time limit there.
+pub(super) const LIST_DEFINERS: &str = "/*M! SET STATEMENT max_statement_time = 4 FOR */ \
+    SELECT CAST(definer AS BINARY) FROM information_schema.routines \
+      WHERE routine_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') \
+    UNION SELECT CAST(definer AS BINARY) FROM information_schema.events \
+      WHERE event_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') \
+    UNION SELECT CAST(definer AS BINARY) FROM information_schema.views \
+      WHERE table_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') \
+    UNION SELECT CAST(definer AS BINARY) FROM information_schema.triggers \
+      WHERE event_object_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys')";
+
 /// How often and how long one attempt waits for hidden sessions.
 const HIDDEN_POLLS: u32 = 50;
 const HIDDEN_POLL: Duration = Duration::from_millis(20);
@@ -36,11 +47,12 @@ pub(super) fn at_host(statement: &str, host: &str) -> String {
 
 /// Needs the privilege `SELECT` on that table.
 pub(super) fn hosts_query(user: &str) -> String {
-    format!("SELECT host FROM mysql.user WHERE {}", is_user(user))
+    format!("SELECT host FROM mysql.user WHERE {}", is_user(&[user.into()]))
 }
 
-fn is_user(user: &str) -> String {
-    format!("CAST(user AS BINARY) = x'{}'", hex::encode(user))
+fn is_user(users: &[String]) -> String {
+    let names: Vec<String> = users.iter().map(|user| format!("x'{}'", hex::encode(user))).collect();
+    format!("CAST(user AS BINARY) IN ({})", names.join(", "))
 }
 
 pub(super) async fn require_process_privilege(session: &mut Session) -> Result<(), DatabaseError> {
@@ -60,10 +72,10 @@ fn missing_privilege(session: &mut Session, failure: DatabaseError, privilege: &
     ))
 }
 
-/// Ends the sessions of a user, which outlive its removal and its lock. Fails if one may be left.
-pub(super) async fn end_sessions(session: &mut Session, user: &str) -> Result<(), DatabaseError> {
+/// Ends the sessions of users, which outlive a removal and a lock. Fails if one may be left.
+pub(super) async fn end_sessions(session: &mut Session, users: &[String]) -> Result<(), DatabaseError> {
     require_process_privilege(session).await?;
-    let is_user = is_user(user);
+    let is_user = is_user(users);
     let own = format!(
         "SELECT id FROM information_schema.processlist WHERE {is_user} /*!80022 AND NOT @@performance_schema \
          UNION SELECT id FROM performance_schema.processlist WHERE {is_user} */"
@@ -102,29 +114,16 @@ async fn kill(session: &mut Session, id: i64) -> Result<(), DatabaseError> {
     first_refusal.map_or(Ok(()), |refusal| Err(missing_privilege(session, refusal, privilege)))
 }
 
-/// The objects of a dropped definer fail for all users. MariaDB opens the file of each table for this search, so it has a
-/// time limit.
-pub(super) async fn find_reason_to_keep(session: &mut Session, user: &str) -> Result<Option<String>, DatabaseError> {
-    let limit = if session.is_mariadb { "SET STATEMENT max_statement_time = 2 FOR" } else { "" };
-    let prefix = hex::encode(format!("{user}@"));
-    for (table, column) in
-        [("routines", "routine"), ("events", "event"), ("views", "table"), ("triggers", "event_object")]
-    {
-        let search = format!(
-            "{limit} SELECT 1 FROM information_schema.{table} \
-             WHERE {column}_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') \
-             AND INSTR(CAST(definer AS BINARY), x'{prefix}') = 1 LIMIT 1"
-        );
-        match session.query(&search).await {
-            Ok(found) if found.is_empty() => {}
-            Ok(_) => return Ok(Some(format!("the user has defined {table}"))),
-            Err(DatabaseError::Refused(reason)) => {
-                return Ok(Some(format!("the search for its {table} failed: {reason}")));
-            }
-            Err(failure) => return Err(failure),
-        }
+/// The objects of a dropped definer fail for all users. `definers` is the result of [`LIST_DEFINERS`].
+pub(super) fn find_reason_to_keep(
+    definers: Result<Vec<String>, DatabaseError>,
+    user: &str,
+) -> Result<Option<String>, DatabaseError> {
+    if let Err(DatabaseError::Refused(reason)) = &definers {
+        return Ok(Some(format!("the search for its objects failed: {reason}")));
     }
-    Ok(None)
+    let is_user = |definer: &String| definer.strip_prefix(user).is_some_and(|host| host.starts_with('@'));
+    Ok(definers?.iter().any(is_user).then(|| "the user has defined a view, a trigger, a routine or an event".into()))
 }
 
 pub(super) fn begins_with<const N: usize>(statement: &str, words: [&str; N]) -> bool {

@@ -1,7 +1,6 @@
 //! Connections that an external plugin serves. It gets the settings and the statements as they were written, and chooses the
 //! names of users.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,10 +12,9 @@ use super::leased_user::{GRACE, LeasedUser};
 use super::role::Role;
 use super::sessions::{DatabaseError, DatabaseKind, Protocol};
 use holdfast_backend::logical::{Error, Request, Result};
-use holdfast_backend::plugin::{DatabaseSettings, PluginDatabase, UserChange};
-use holdfast_backend::{ExternalContext, ExternalResult, NewLease};
+use holdfast_backend::plugin::{DatabaseSettings, PluginDatabase, PluginHost, PluginUse, UserChange};
+use holdfast_backend::{BoxResult, ExternalContext, ExternalResult, MountTxn, NewLease, deleted_settings, json};
 use holdfast_base::runtime::{TaskLock, UnixTime};
-use holdfast_base::sync::Mutex;
 
 pub(super) const KIND: DatabaseKind = DatabaseKind {
     name: "",
@@ -86,6 +84,30 @@ pub(super) fn details(connection: &Connection, password: &str) -> Map<String, Va
     connection.other.clone().into_iter().chain(login.map(|(name, text)| (name.into(), text.into()))).collect()
 }
 
+/// Returns the connections of a plugin, including the deleted ones.
+pub(super) fn find_uses<'a>(txn: &'a mut dyn MountTxn, plugin: &'a str) -> BoxResult<'a, Vec<PluginUse>> {
+    Box::pin(async move {
+        let mut found: Vec<(String, Connection, bool)> = Vec::new();
+        let add = |name, stored: &[u8]| {
+            found.push((name, json::decode(config::CONFIGS, stored)?, false));
+            Ok(true)
+        };
+        config::BY_PLUGIN.for_each(txn, plugin, add).await?;
+        for name in txn.scan(&deleted_settings::storage_key(config::CONFIGS), "", usize::MAX).await? {
+            let deleted: Option<ConnectionLogin> = deleted_settings::load(txn, &config::connection_key(&name)).await?;
+            found.extend(deleted.filter(|it| it.connection.kind == plugin).map(|it| (name, it.connection, true)));
+        }
+        let uses = found.into_iter().filter_map(|(name, connection, is_deleted)| {
+            Some(PluginUse { setting: config::connection_key(&name), version: connection.plugin_version?, is_deleted })
+        });
+        Ok(uses.collect())
+    })
+}
+
+fn plugin_host<'a>(outside: &ExternalContext<'a>) -> Result<&'a dyn PluginHost> {
+    outside.plugins.ok_or_else(|| Error::Unavailable("only the root namespace can use external plugins".into()))
+}
+
 /// Starts a process. `verifies` makes it log in.
 pub(super) async fn open(
     outside: &mut ExternalContext<'_>,
@@ -93,8 +115,7 @@ pub(super) async fn open(
     password: &str,
     verifies: bool,
 ) -> Result<Arc<dyn PluginDatabase>> {
-    let host =
-        outside.plugins.ok_or_else(|| Error::Unavailable("only the root namespace can use external plugins".into()))?;
+    let host = plugin_host(outside)?;
     let version = connection.plugin_version.as_deref().unwrap_or_default();
     host.open_database(DatabaseSettings {
         plugin: &connection.kind,
@@ -177,15 +198,9 @@ pub(super) struct NewUser {
     pub password: String,
     pub ttl: Duration,
     pub until: UnixTime,
-    /// Names the intent in [`RecentUsers`].
+    /// Names the intent in [`PluginHost::recent_users`].
     pub id: String,
 }
-
-#[derive(Default)]
-struct RecentUsers(Mutex<VecDeque<(String, String)>>);
-
-/// No connection has this name.
-const RECENT: &str = "/recent-users";
 
 impl NewUser {
     pub async fn create(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
@@ -204,8 +219,7 @@ impl NewUser {
         if username.is_empty() {
             return Err(Error::Unknown("the plugin did not name the new user".into()));
         }
-        let recent = outside.kept.get_or_default::<RecentUsers>(RECENT);
-        let mut recent = recent.0.lock();
+        let mut recent = plugin_host(outside)?.recent_users().lock();
         recent.truncate(RECENT_USERS);
         recent.push_front((self.id.clone(), username.clone()));
         let data = json!({ "username": username, "password": password }).as_object().cloned();
@@ -220,9 +234,10 @@ impl NewUser {
 
     /// Only the node that got the plugin's answer knows the name. Nobody has the password of such a user.
     pub async fn roll_back(self, outside: &mut ExternalContext<'_>) -> Result<()> {
-        let recent = outside.kept.get_or_default::<RecentUsers>(RECENT);
-        let name = recent.0.lock().iter().find(|(id, _)| *id == self.id).map(|(_, name)| name.clone());
-        let Some(name) = name else {
+        let known = outside.plugins.map(|host| host.recent_users()).and_then(|recent| {
+            recent.lock().iter().find(|(id, _)| *id == self.id).map(|(_, name)| (recent, name.clone()))
+        });
+        let Some((recent, name)) = known else {
             let (mount, role) = (outside.mount, self.role_name);
             tracing::warn!(
                 mount,
@@ -232,7 +247,7 @@ impl NewUser {
             return Ok(());
         };
         self.leased_user(name).revoke(outside).await?;
-        recent.0.lock().retain(|(id, _)| *id != self.id);
+        recent.lock().retain(|(id, _)| *id != self.id);
         Ok(())
     }
 

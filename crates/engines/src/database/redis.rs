@@ -8,9 +8,10 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufR
 
 use super::config::{Connection, Servers};
 use super::sessions::{DatabaseError, DatabaseKind, Protocol, tls_files};
+use super::shared_step::SharedStep;
 use super::statements::decode_statements;
 use holdfast_backend::logical::{Error, Request, Result};
-use holdfast_base::runtime::{Runtime, Stream};
+use holdfast_base::runtime::{Clock, Runtime, Stream};
 use holdfast_base::url::split_port;
 use holdfast_outbound::tls;
 
@@ -108,8 +109,11 @@ pub(super) enum UserCommand<'a> {
 
 pub(super) struct Session {
     stream: BufReader<Stream>,
-    /// False once the server has said that it cannot store its users.
+    /// False once the server has said that it has no file of users.
     saves_users: bool,
+    clock: Clock,
+    /// Boot time.
+    opened: Duration,
 }
 
 impl Session {
@@ -126,7 +130,8 @@ impl Session {
         let stream =
             tokio::time::timeout(OPEN_DEADLINE, connect).await.unwrap_or_else(|_| Err("no answer in time".into()));
         let stream = stream.map_err(|reason| DatabaseError::Unreachable(format!("{}: {reason}", connection.url)))?;
-        let mut session = Session { stream: BufReader::new(stream), saves_users: true };
+        let (clock, opened) = (runtime.clock.clone(), runtime.clock.boot());
+        let mut session = Session { stream: BufReader::new(stream), saves_users: true, clock, opened };
         match session.send(&["AUTH", &connection.username, password]).await {
             Ok(_) => Ok(session),
             Err(DatabaseError::Refused(reason)) if reason.starts_with("WRONGPASS") => Err(DatabaseError::Login(reason)),
@@ -143,7 +148,13 @@ impl Session {
         matches!(self.send(&["PING"]).await, Ok(_) | Err(DatabaseError::Refused(_)))
     }
 
-    pub async fn run(&mut self, command: UserCommand<'_>) -> Result<Vec<String>, DatabaseError> {
+    /// A round of `saves` returns the time at which its session was opened.
+    pub async fn run(
+        &mut self,
+        command: UserCommand<'_>,
+        saves: &SharedStep<Duration>,
+    ) -> Result<Vec<String>, DatabaseError> {
+        let began = self.clock.boot();
         // As a hash, a password appears in no error.
         let hash = |password: &str| format!("#{}", hex::encode(Sha256::digest(password)));
         match command {
@@ -161,22 +172,26 @@ impl Session {
             }
             UserCommand::Delete { user } => self.send(&["ACL", "DELUSER", user]).await?,
         };
-        self.save_users().await.map(|()| Vec::new())
+        if self.saves_users {
+            let (opened, session) = (self.opened, &mut *self);
+            let shared = saves.run("", move |_| async move { session.save_users().await.map(|()| opened) }).await?;
+            // The server of a newer session may have restarted since the change.
+            if shared.is_none_or(|opened| opened > began) {
+                self.save_users().await?;
+            }
+        }
+        Ok(Vec::new())
     }
 
     async fn has_user(&mut self, user: &str) -> Result<bool, DatabaseError> {
         Ok(!self.send(&["ACL", "GETUSER", user]).await?.ends_with("-1"))
     }
 
-    /// Without this, a restart of the server would bring back a revoked user or an old password.
-    async fn save_users(&mut self) -> Result<(), DatabaseError> {
-        if !self.saves_users {
-            return Ok(());
-        }
+    /// Without this, a restart of the server would bring back a revoked user or an old password. A server that denies the
+    /// command does not say whether it has a file.
+    pub async fn save_users(&mut self) -> Result<(), DatabaseError> {
         match self.send(&["ACL", "SAVE"]).await {
-            Err(DatabaseError::Refused(reason))
-                if reason.starts_with("NOPERM") || reason.contains("not configured to use an ACL file") =>
-            {
+            Err(DatabaseError::Refused(reason)) if reason.contains("not configured to use an ACL file") => {
                 self.saves_users = false;
                 Ok(())
             }

@@ -198,8 +198,8 @@ pub(super) async fn delete_static_role(call: Call<'_>, name: &str) -> Result<Res
     Ok(Response::empty())
 }
 
-/// Refuses a second static role for a user of a connection: each rotation would invalidate the other role's password.
-async fn claim_user(call: &mut Call<'_>, role: &StaticRole) -> Result<()> {
+/// Refuses a second static role for a user of a server: each rotation would invalidate the other role's password.
+async fn claim_user(call: &mut Call<'_>, role: &StaticRole, connection: &config::Connection) -> Result<()> {
     // The search does not join the read set, so two claims of one user conflict on this key. There are 256 such keys.
     let lock = format!("locks/{:02x}", Sha256::digest(role.username.as_bytes())[0]);
     call.txn.get(&lock).await?;
@@ -216,7 +216,13 @@ async fn claim_user(call: &mut Call<'_>, role: &StaticRole) -> Result<()> {
             let names_host =
                 mysql_users::has_specific_hosts(&role.rotation) || mysql_users::has_specific_hosts(&other.rotation);
             let is_same_host = !names_host || other.rotation == role.rotation;
-            if other.database == role.database && other.username == role.username && is_same_host {
+            if other.username == role.username
+                && is_same_host
+                && (other.database == role.database
+                    || json::get::<config::Connection>(call.txn, &config::connection_key(&other.database))
+                        .await?
+                        .is_some_and(|other| connection.has_same_users(&other)))
+            {
                 return Err(Error::field("username", &format!("this user has the static role {name:?} already")));
             }
             after = name;
@@ -265,7 +271,7 @@ pub(super) async fn write_static_role(mut call: Call<'_>, name: &str) -> Result<
         if is_new && is_mysql && statements::are_blank(&role.rotation) && call.told.is_none() {
             return Ok(Effect::Ask(json!(Question::HasOneHost { database: role.database, username: role.username })));
         }
-        claim_user(&mut call, &role).await?;
+        claim_user(&mut call, &role, &connection).await?;
     }
     json::put(call.txn, &static_role_key(name), &role);
     // A role without its first password may still be rolled back, so this write must not succeed before it has one.

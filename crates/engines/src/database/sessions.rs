@@ -6,9 +6,10 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use super::config::{self, Connection, ConnectionLogin};
+use super::shared_step::SharedStep;
 use super::{mongodb, mysql, mysql_users, postgres, redis};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::{ExternalContext, MountTxn};
+use holdfast_backend::{ExternalContext, MountCache, MountTxn};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::delay::{DelayPoint, delay, hold_point};
 use holdfast_base::runtime::failpoint::plant;
@@ -106,7 +107,7 @@ impl Session {
     }
 
     /// Returns the values that the command has asked for.
-    async fn run(&mut self, command: Command<'_>) -> Result<Vec<String>, DatabaseError> {
+    async fn run(&mut self, command: Command<'_>, pool: &SessionPool) -> Result<Vec<String>, DatabaseError> {
         let nothing = |()| Vec::new();
         match (self, command) {
             (Session::Postgres(session), Command::Statements(text)) => session.run(text).await.map(nothing),
@@ -115,8 +116,8 @@ impl Session {
             }
             (Session::Mysql(session), Command::Statements(text)) => session.run(text).await.map(nothing),
             (Session::Mysql(session), Command::Query(text)) => session.query(text).await,
-            (Session::Mysql(session), Command::EndMysqlSessions { user }) => {
-                mysql_users::end_sessions(session, user).await.map(nothing)
+            (Session::Mysql(session), Command::EndMysqlSessions { users }) => {
+                mysql_users::end_sessions(session, users).await.map(nothing)
             }
             (Session::Mysql(session), Command::RemoveMysqlUser { statements, definer }) => {
                 session.run_sparing(statements, definer).await.map(Vec::from_iter)
@@ -125,7 +126,7 @@ impl Session {
                 session.has_escapes().then(Vec::new).ok_or_else(|| DatabaseError::Missing("backslash escapes".into()))
             }
             (Session::Mongodb(session), Command::Mongodb(command)) => session.run(command).await,
-            (Session::Redis(session), Command::Redis(command)) => session.run(command).await,
+            (Session::Redis(session), Command::Redis(command)) => session.run(command, &pool.redis_saves).await,
             _ => Err(DatabaseError::Refused("the connection now leads to another kind of database".into())),
         }
     }
@@ -140,7 +141,7 @@ pub(super) enum Command<'a> {
     Redis(redis::UserCommand<'a>),
     /// MySQL has no single statement for this.
     EndMysqlSessions {
-        user: &'a str,
+        users: &'a [String],
     },
     /// See [`mysql::Session::run_sparing`].
     RemoveMysqlUser {
@@ -149,6 +150,13 @@ pub(super) enum Command<'a> {
     },
     /// Fails with [`DatabaseError::Missing`] if a backslash is an ordinary character in the session's texts.
     RequireMysqlEscapes,
+}
+
+/// The steps of a revocation that read the whole server.
+#[derive(Clone, Copy)]
+pub(super) enum MysqlScan {
+    ListDefiners,
+    EndSessions,
 }
 
 /// A session that is not in use.
@@ -165,12 +173,16 @@ struct SessionPool {
     idle: Mutex<Vec<IdleSession>>,
     /// One permit per session that may be open.
     permits: Semaphore,
+    /// One for each [`MysqlScan`].
+    mysql_scans: [SharedStep<Vec<String>>; 2],
+    redis_saves: SharedStep<Duration>,
 }
 
 impl SessionPool {
     fn new(connection: Connection) -> SessionPool {
         let room = Semaphore::new(connection.max_open_sessions());
-        SessionPool { connection, idle: Mutex::default(), permits: room }
+        let (mysql_scans, redis_saves) = Default::default();
+        SessionPool { connection, idle: Mutex::default(), permits: room, mysql_scans, redis_saves }
     }
 
     /// Returns an idle session that is still open, or a new one, with the time when it was opened.
@@ -221,7 +233,7 @@ impl SessionPool {
                 confirmed?;
                 hold_point("password-confirmed").await;
             }
-            match session.run(command).await {
+            match session.run(command, self).await {
                 // The statements were sent, so they may have run, or may still run.
                 Err(
                     DatabaseError::Unreachable(reason)
@@ -321,6 +333,7 @@ impl From<DatabaseError> for Error {
 pub(super) async fn verify_connection(runtime: &Runtime, opening: &ConnectionLogin, is_new_user: bool) -> Result<()> {
     let verified = match Session::open(runtime, &opening.connection, &opening.root.password).await {
         Ok(Session::Mysql(mut session)) if is_new_user => mysql_users::require_process_privilege(&mut session).await,
+        Ok(Session::Redis(mut session)) if is_new_user => session.save_users().await,
         opened => opened.map(drop),
     };
     verified.map_err(|failure| {
@@ -358,6 +371,43 @@ pub(super) async fn run_command(
     let opening = config::load_for_revocation(outside.data, database).await?;
     let sessions = find_pool(outside, &opening);
     sessions.run(outside.runtime, &opening, command, None).await
+}
+
+/// Shares the scan with the other revocations that are under way.
+pub(super) async fn run_scan(
+    outside: &mut ExternalContext<'_>,
+    database: &str,
+    scan: MysqlScan,
+    user: &str,
+) -> Result<Vec<String>, DatabaseError> {
+    let opening = &config::load_for_revocation(outside.data, database).await?;
+    let (runtime, sessions) = (outside.runtime, &find_pool(outside, opening));
+    let run = move |users: Vec<String>| async move {
+        let command = match scan {
+            MysqlScan::ListDefiners => Command::Query(mysql_users::LIST_DEFINERS),
+            MysqlScan::EndSessions => Command::EndMysqlSessions { users: &users },
+        };
+        sessions.run(runtime, opening, command, None).await
+    };
+    match sessions.mysql_scans[scan as usize].run(user, run).await? {
+        Some(values) => Ok(values),
+        None => run(vec![user.into()]).await,
+    }
+}
+
+/// Returns whether the former servers of a connection still accept its login. After a failure, they are not tried for ten
+/// times as long as that took, so that a silent host does not delay the mount's other leases.
+pub(super) async fn is_in_service(runtime: &Runtime, kept: &MountCache, opening: &ConnectionLogin) -> bool {
+    let (rest, began) =
+        (kept.get_or_default::<Mutex<Duration>>(&format!("{}/rest", opening.name)), runtime.clock.boot());
+    if began < *rest.lock() {
+        return false;
+    }
+    let is_open = open_session(runtime, opening).await.is_ok();
+    if !is_open {
+        *rest.lock() = began + 10 * runtime.clock.boot().saturating_sub(began);
+    }
+    is_open
 }
 
 /// Returns the kind whose escapes keep these texts unchanged. In MySQL, they depend on the SQL mode.

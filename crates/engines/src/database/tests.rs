@@ -256,6 +256,15 @@ fn a_user_has_one_static_role() {
     }
     let refused = mount.run_for_effect(Operation::Update, "static-roles/reader", role.clone()).unwrap_err();
     assert!(refused.to_string().contains("has the static role \"app\""), "{refused}");
+    for (name, place, is_allowed) in [("beside", "db/other", false), ("elsewhere", "other/app", true)] {
+        let url = format!("postgresql://root@{place}");
+        let connection = json!({
+            "plugin_name": "postgresql-database-plugin", "connection_url": url, "allowed_roles": "*", "verify_connection": false,
+        });
+        mount.update(&format!("config/{name}"), connection).unwrap();
+        let twin = json!({"db_name": name, "username": "old", "rotation_period": "1h"});
+        assert_eq!(mount.run_for_effect(Operation::Update, "static-roles/twin", twin).is_ok(), is_allowed, "{name}");
+    }
     mount.run_for_effect(Operation::Delete, "static-roles/app", json!({})).unwrap();
     mount.run_for_effect(Operation::Update, "static-roles/reader", role).unwrap();
 }
@@ -390,6 +399,23 @@ fn a_deleted_connection_is_hidden_and_ends_without_leases() {
         assert_eq!(mount.stored_value("deleted/config/main").is_some(), is_kept);
         mount.now = mount.now.plus(Duration::from_secs(3600));
     }
+}
+
+#[test]
+fn former_servers_are_kept_only_for_earlier_leases() {
+    let mut mount = mount();
+    let users = ["second", "third"].map(|host| {
+        let created = task(mount.run_for_effect(Operation::Read, "creds/app", json!({})).unwrap());
+        let DatabaseTask::Create { user, .. } = created else { panic!("no user is made") };
+        mount.update("config/main", json!({ "connection_url": format!("postgresql://root@{host}/app") })).unwrap();
+        user
+    });
+    let uses = |key| users.each_ref().map(|user| DatabaseUsers.uses_deleted_role(user, key));
+    assert_eq!(["config/main/0", "config/main/1", "config/other/1"].map(uses), [[true, false], [true; 2], [false; 2]]);
+    assert!(mount.stored_value("deleted/config/main/0").is_some());
+    mount.now = mount.now.plus(Duration::from_secs(3600));
+    mount.tick().unwrap();
+    assert!(mount.stored_value("deleted/config/main/0").is_none(), "no lease needs it");
 }
 
 #[test]

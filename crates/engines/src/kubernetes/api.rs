@@ -57,7 +57,10 @@ pub(super) fn missing_variables(outside: &ExternalContext<'_>) -> String {
 impl Api {
     pub async fn connect(outside: &mut ExternalContext<'_>) -> Result<Api> {
         let config = deleted_settings::load_present_or_deleted(outside.data, config::KEY).await?;
-        let config: Config = config.ok_or_else(config::missing_error)?;
+        Api::with_config(config.ok_or_else(config::missing_error)?, outside).await
+    }
+
+    pub async fn with_config(config: Config, outside: &mut ExternalContext<'_>) -> Result<Api> {
         let url = match VARIABLES.map(|name| outside.environment.get(name)) {
             _ if !config.host.is_empty() => config.url(),
             [Some(host), Some(port)] if host.contains(':') => format!("https://[{host}]:{port}"),
@@ -89,6 +92,9 @@ impl Api {
     /// Returns the object's uid. The API server refuses a name that exists.
     pub async fn create(&self, kind: ObjectKind, namespace: &str, body: &Value) -> Result<String> {
         let reply = self.0.send(Method::POST, &kind.collection(namespace), Some(body)).await?;
+        if reply.status == StatusCode::NOT_FOUND && reply.json()["details"]["kind"] == "namespaces" {
+            return Err(Error::field("kubernetes_namespace", &format!("Kubernetes has no namespace {namespace:?}")));
+        }
         let uid =
             reply.json()["metadata"]["uid"].as_str().filter(|_| reply.status == StatusCode::CREATED).map(String::from);
         uid.ok_or_else(|| self.refusal(&reply))

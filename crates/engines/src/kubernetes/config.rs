@@ -31,7 +31,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
     ))
 }
 
-pub(super) async fn write(call: Call<'_>) -> Result<Effect> {
+pub(super) async fn write(mut call: Call<'_>) -> Result<Effect> {
     let before: Config = record::get(call.txn, KEY).await?.unwrap_or_default();
     let config = Config {
         host: call.request.text("kubernetes_host")?.unwrap_or(before.host),
@@ -46,6 +46,10 @@ pub(super) async fn write(call: Call<'_>) -> Result<Effect> {
         None => return Ok(Effect::Ask(json!(Question::MissingVariables))),
         Some(missing) => require_variables(missing)
             .map_err(|error| Error::field("kubernetes_host", &format!("is not set. {error}")))?,
+    }
+    let former = deleted_settings::load_present_or_deleted::<Config>(call.txn, KEY).await?;
+    if let Some(former) = former.filter(|former| !former.host.is_empty()) {
+        deleted_settings::keep_if_moved(&mut call, &former, &former.url(), &config.url());
     }
     call.txn.delete(&deleted_settings::storage_key(KEY));
     record::put(call.txn, KEY, &config);

@@ -164,16 +164,26 @@ impl NewToken {
 }
 
 impl LeasedObjects {
-    /// Deletes all objects at the same time: each deletion ends the token's rights, even if another one fails.
     pub async fn delete(self, mut outside: ExternalContext<'_>) -> Result<()> {
         // Vault has bound its tokens of existing accounts to nothing.
         if self.objects.is_empty() {
             return Ok(());
         }
         let api = Api::connect(&mut outside).await?;
+        let present = self.delete_at(&api).await;
+        let former = match api.0.load_former(outside.data, &self.url).await? {
+            Some(config) => Some(async { self.delete_at(&Api::with_config(config, &mut outside).await?).await }.await),
+            None => None,
+        };
+        api.0.confirm_deletion(&self.url, present, former)
+    }
+
+    /// Deletes all objects at the same time: each deletion ends the token's rights, even if another one fails. Returns whether
+    /// one has existed.
+    async fn delete_at(&self, api: &Api) -> Result<bool> {
         let deletions =
             futures_util::future::join_all(self.objects.iter().map(|object| api.delete(&self.namespace, object)));
         let have_existed = deletions.await.into_iter().collect::<Result<Vec<bool>>>()?;
-        if have_existed.contains(&true) { Ok(()) } else { api.0.accept_absence(&self.url) }
+        Ok(have_existed.contains(&true))
     }
 }

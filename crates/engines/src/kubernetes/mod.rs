@@ -103,4 +103,8 @@ impl Leases for Tokens {
     fn revocation_setting(&self, _: &LeasedObjects) -> Option<String> {
         Some(config::KEY.into())
     }
+
+    fn uses_deleted_role(&self, secret: &LeasedObjects, key: &str) -> bool {
+        key == deleted_settings::former_key(&secret.url)
+    }
 }

@@ -10,7 +10,7 @@ use super::directory::Directory;
 use super::routes::LOGIN_FIELDS;
 use holdfast_backend::logical::route::FieldKind;
 use holdfast_backend::logical::{Error, Request, Response, Result};
-use holdfast_backend::rotation::root_password::{self, RootAccount, RootRotation, root_password_key};
+use holdfast_backend::rotation::root_password::{self, RootAccount, RootPassword, RootRotation, root_password_key};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, deleted_settings, json as record, passwords};
 use holdfast_base::runtime::{Entropy, Offload};
 use holdfast_ldap::connection::LdapConnection;
@@ -156,6 +156,13 @@ pub(super) async fn load(txn: &mut dyn MountTxn) -> Result<Config> {
     record::get(txn, KEY).await?.ok_or_else(|| Error::invalid("the mount has no LDAP directory: write config"))
 }
 
+pub(super) async fn load_present_or_deleted(txn: &mut dyn MountTxn) -> Result<Option<(Config, RootPassword)>> {
+    match record::get::<Config>(txn, KEY).await? {
+        Some(config) => Ok(Some((config, root_password::load(txn, ROOT_NAME).await?))),
+        None => deleted_settings::load(txn, KEY).await,
+    }
+}
+
 pub(super) async fn read(call: Call<'_>) -> Result<Response> {
     let config: Config = record::get(call.txn, KEY).await?.ok_or(Error::Absent)?;
     let rotated = root_password::load(call.txn, ROOT_NAME).await?.rotated;
@@ -187,7 +194,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
     Ok(response)
 }
 
-pub(super) async fn write(call: Call<'_>) -> Result<Response> {
+pub(super) async fn write(mut call: Call<'_>) -> Result<Response> {
     let found: Option<Config> = record::get(call.txn, KEY).await?;
     let url_before = found.as_ref().map(|config| config.connection.url.clone());
     let user_before = found.as_ref().map(Config::bind_name);
@@ -207,6 +214,9 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     }
     if config.binddn.is_empty() || root.password.is_empty() {
         return Err(Error::invalid("missing binddn or bindpass: the engine needs an account that may set passwords"));
+    }
+    if let Some(former) = load_present_or_deleted(call.txn).await? {
+        deleted_settings::keep_if_moved(&mut call, &former, &former.0.connection.url, &config.connection.url);
     }
     call.txn.delete(&deleted_settings::storage_key(KEY));
     record::put(call.txn, KEY, &config);

@@ -30,11 +30,28 @@ impl Directory {
 
     /// Like [`Directory::open`], also with deleted settings that leases still need.
     pub async fn open_for_revocation(outside: &mut ExternalContext<'_>) -> Result<Directory> {
-        let is_deleted = outside.data.get(config::KEY).await?.is_none();
-        match deleted_settings::load(outside.data, config::KEY).await?.filter(|_| is_deleted) {
+        match config::load_present_or_deleted(outside.data).await? {
             Some((config, root)) => Directory::log_in(outside, config, root).await,
             None => Directory::open(outside).await,
         }
+    }
+
+    /// Logs in to the directory that the settings have named by `url`, if they name another one now and it is in service.
+    pub async fn open_former(outside: &mut ExternalContext<'_>, url: &str) -> Result<Option<Directory>> {
+        let present = config::load_present_or_deleted(outside.data).await?;
+        let former = deleted_settings::load(outside.data, &deleted_settings::former_key(url)).await?;
+        let Some((config, root)) = former.filter(|_| present.is_none_or(|(it, _)| it.connection.url != url)) else {
+            return Ok(None);
+        };
+        Ok(Directory::log_in(outside, config, root)
+            .await
+            .inspect_err(|_| deleted_settings::log_unreached_former(url))
+            .ok())
+    }
+
+    /// Returns the setting `url`.
+    pub fn url(&self) -> &str {
+        &self.config.connection.url
     }
 
     async fn log_in(outside: &mut ExternalContext<'_>, config: Config, root: RootPassword) -> Result<Directory> {
@@ -70,6 +87,23 @@ impl Directory {
             Err(Error::Forbidden(_) | Error::Invalid(_)) => Ok(Vec::new()),
             found => Ok(found?.unwrap_or_default().values),
         }
+    }
+
+    pub async fn entry_id(&mut self, dn: &str) -> Result<Option<Vec<u8>>> {
+        self.connection.read_id(dn, 0).await
+    }
+
+    /// Returns the present name of an entry that was created as `dn`. The engine may be allowed to search only below `userdn`.
+    pub async fn find_moved_entry(&mut self, dn: &str, id: &[u8]) -> Result<Option<String>> {
+        let (dn, mut bases) = (normalize_account(dn), self.readable_values("", "namingContexts").await?);
+        bases.retain(|base| dn.ends_with(&normalize_account(base)));
+        bases.extend(Some(self.config.userdn.clone()).filter(|base| !base.is_empty()));
+        for base in bases {
+            if let Some(found) = self.connection.find_by_id(&base, id).await? {
+                return Ok(Some(found).filter(|found| normalize_account(found) != dn));
+            }
+        }
+        Ok(None)
     }
 
     pub async fn has_entry(&mut self, dn: &str) -> Result<bool> {

@@ -1,7 +1,7 @@
 //! Creates and deletes the accounts of dynamic roles. An intent has the templates before the directory gets the first
 //! change, and then a lease has them. So a deletion also works without the role.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -47,9 +47,15 @@ pub(super) struct LeasedAccount {
     /// See [`Directory::server_name`]; empty if it is unknown.
     #[serde(default)]
     server: String,
+    /// The setting `url` at the creation; empty for an imported lease, and for one from before 0.6.0.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub url: String,
     /// The role's `deletion_ldif`, if that names other entries. The account may have been moved there.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     later_deletion: String,
+    /// The ids of the created entries in hexadecimal digits, by their normalised names. They outlast a move in the directory.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    entry_ids: BTreeMap<String, String>,
 }
 
 /// `creds/{name}`.
@@ -87,7 +93,7 @@ impl NewAccount {
         let NewAccount { role, values, may_repeat } = self;
         let changes = values.render("creation_ldif", &role.creation, &outside.runtime.entropy, outside.now)?;
         let mut directory = Directory::open(outside).await?;
-        let server = directory.server_name().await?;
+        let (server, url) = (directory.server_name().await?, directory.url().to_string());
         // A rollback would delete an entry that was there before. `Unavailable` gets no rollback.
         for change in changes.iter().filter(|change| matches!(change.action, Action::Add(_))) {
             if (may_repeat || !is_own_entry(change, &values))
@@ -107,12 +113,22 @@ impl NewAccount {
                 (_, error) => require_undo(error),
             })?;
         }
+        let mut entry_ids = BTreeMap::new();
+        for change in changes.iter().filter(|change| matches!(change.action, Action::Add(_))) {
+            let id = directory.entry_id(&change.dn).await.map_err(require_undo)?;
+            entry_ids.extend(id.map(|id| (normalize_account(&change.dn), hex::encode(id))));
+        }
         let data = json!({
             "username": values.get("Username"),
             "password": values.get("Password"),
             "distinguished_names": changes.iter().map(|change| &change.dn).collect::<Vec<_>>(),
         });
-        let account = LeasedAccount { server, ..LeasedAccount::new(role.deletion, values, outside.now, role.max_ttl) };
+        let account = LeasedAccount {
+            server,
+            url,
+            entry_ids,
+            ..LeasedAccount::new(role.deletion, values, outside.now, role.max_ttl)
+        };
         let secret = json!(LeaseSecret::Account(account));
         let lease = NewLease { secret, ttl: role.ttl, max_ttl: role.max_ttl, renewable: true };
         Ok(ExternalResult { data: data.as_object().cloned(), lease: Some(lease), ..ExternalResult::default() })
@@ -143,7 +159,8 @@ impl LeasedAccount {
         if !deletion.contains("Password") {
             values.0.remove("Password");
         }
-        LeasedAccount { deletion, values, issued, max_ttl, server: String::new(), later_deletion: String::new() }
+        let (server, url, later_deletion, entry_ids) = Default::default();
+        LeasedAccount { deletion, values, issued, max_ttl, server, url, later_deletion, entry_ids }
     }
 
     pub fn role_key(&self) -> String {
@@ -181,9 +198,36 @@ impl LeasedAccount {
         changes.extend(
             render(&self.later_deletion).into_iter().flatten().filter(|change| is_own_entry(change, &self.values)),
         );
-        let mut directory = Directory::open_for_revocation(outside).await?;
-        let Applied { refusals, misses_account } = apply_all(&mut directory, changes).await?;
+        let directory = Directory::open_for_revocation(outside).await?;
+        let present = self.delete_at(directory, changes.clone(), outside).await;
+        let Some(mut former) = Directory::open_former(outside, &self.url).await? else { return present };
+        // A replica refuses each change, also after it has got the deletion from the present directory.
+        for change in changes.clone().iter().filter(|change| is_own_entry(change, &self.values)) {
+            if former.has_entry(&change.dn).await? {
+                return present.and(self.delete_at(former, changes, outside).await);
+            }
+        }
+        present
+    }
+
+    async fn delete_at(
+        &self,
+        mut directory: Directory,
+        changes: Vec<EntryChange>,
+        outside: &mut ExternalContext<'_>,
+    ) -> Result<()> {
+        let Applied { mut refusals, redundant, misses_account } = apply_all(&mut directory, changes).await?;
+        let mut moved = Vec::new();
+        for change in redundant {
+            if let Some(id) = self.entry_ids.get(&normalize_account(&change.dn)).and_then(|id| hex::decode(id).ok())
+                && let Some(dn) = directory.find_moved_entry(&change.dn, &id).await?
+            {
+                moved.push(EntryChange { dn, ..change });
+            }
+        }
+        refusals.extend(apply_all(&mut directory, moved.clone()).await?.refusals);
         if misses_account
+            && moved.is_empty()
             && refusals.is_empty()
             && outside.now < self.issued.plus(REPLICATION_DELAY)
             && directory.server_name().await? != self.server
@@ -196,7 +240,7 @@ impl LeasedAccount {
         // A directory keeps an entry that has children. The lease then stays, but the login ends.
         for (change, _) in &refusals {
             if change.action == Action::Delete
-                && is_own_entry(change, &self.values)
+                && (is_own_entry(change, &self.values) || moved.contains(change))
                 && let Err(error) = directory.discard_password(outside, &change.dn).await
             {
                 tracing::warn!(entry = change.dn, %error, "could neither delete an entry nor change its password, will retry");
@@ -212,20 +256,23 @@ fn is_own_entry(change: &EntryChange, values: &AccountValues) -> bool {
 
 struct Applied {
     refusals: Vec<(EntryChange, Error)>,
+    /// The changes that had no effect.
+    redundant: Vec<EntryChange>,
     /// Whether an entry to delete was missing, or nothing has changed.
     misses_account: bool,
 }
 
 /// Goes on after a refusal, so that as much access ends as possible.
 async fn apply_all(directory: &mut Directory, changes: Vec<EntryChange>) -> Result<Applied> {
-    let (mut refusals, mut has_changed, mut misses_entry) = (Vec::new(), false, false);
+    let (mut refusals, mut redundant, mut has_changed) = (Vec::new(), Vec::new(), false);
     for change in changes {
         match directory.apply_again(&change).await {
             Ok(true) => has_changed = true,
-            Ok(false) => misses_entry |= change.action == Action::Delete,
+            Ok(false) => redundant.push(change),
             Err(error @ Error::Invalid(_)) => refusals.push((change, error)),
             Err(error) => return Err(error),
         }
     }
-    Ok(Applied { refusals, misses_account: misses_entry || !has_changed })
+    let misses_account = !has_changed || redundant.iter().any(|change| change.action == Action::Delete);
+    Ok(Applied { refusals, redundant, misses_account })
 }

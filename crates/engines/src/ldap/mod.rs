@@ -186,7 +186,7 @@ impl Leases for DirectoryAccounts {
     }
 
     fn uses_deleted_role(&self, secret: &LeaseSecret, key: &str) -> bool {
-        matches!(secret, LeaseSecret::Account(account) if account.role_key() == key)
+        matches!(secret, LeaseSecret::Account(account) if account.role_key() == key || deleted_settings::former_key(&account.url) == key)
     }
 
     async fn ended(&self, secret: LeaseSecret, call: Call<'_>) -> Result<()> {

@@ -75,11 +75,15 @@ impl Leases for Tokens {
         Ok(LeaseConfig::load(txn).await?.to_limits())
     }
 
-    async fn revoke(&self, secret: LeasedToken, _: UnixTime, mut outside: ExternalContext<'_>) -> Result<()> {
-        secret.delete(&token::connect(&mut outside).await?).await
+    async fn revoke(&self, secret: LeasedToken, issued: UnixTime, outside: ExternalContext<'_>) -> Result<()> {
+        secret.delete(issued, outside).await
     }
 
     fn revocation_setting(&self, _: &LeasedToken) -> Option<String> {
         Some(settings::ACCESS.into())
+    }
+
+    fn uses_deleted_role(&self, secret: &LeasedToken, key: &str) -> bool {
+        key == deleted_settings::former_key(&secret.url)
     }
 }

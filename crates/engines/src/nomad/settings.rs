@@ -50,7 +50,7 @@ pub(super) async fn read_access(call: Call<'_>) -> Result<Response> {
     })))
 }
 
-pub(super) async fn write_access(call: Call<'_>) -> Result<Response> {
+pub(super) async fn write_access(mut call: Call<'_>) -> Result<Response> {
     let before: Access = record::get(call.txn, ACCESS).await?.unwrap_or_default();
     let length =
         call.request.integer("max_token_name_length")?.map_or(Ok(before.max_token_name_length), usize::try_from);
@@ -64,6 +64,9 @@ pub(super) async fn write_access(call: Call<'_>) -> Result<Response> {
     check_url("address", &access.address, "the URL of Nomad, such as https://nomad.example.com:4646")?;
     if access.token.is_empty() {
         return Err(Error::invalid("missing token: run `nomad acl bootstrap` if Nomad has none yet"));
+    }
+    if let Some(former) = deleted_settings::load_present_or_deleted::<Access>(call.txn, ACCESS).await? {
+        deleted_settings::keep_if_moved(&mut call, &former, &former.address, &access.address);
     }
     call.txn.delete(&deleted_settings::storage_key(ACCESS));
     record::put(call.txn, ACCESS, &access);

@@ -41,3 +41,29 @@ async fn only_nomad_itself_proves_that_a_token_is_missing() {
         assert_eq!(revoked.is_ok(), is_revoked, "{status} {text} {url}");
     }
 }
+
+#[tokio::test]
+async fn a_token_ends_at_both_addresses_of_a_moved_connection() {
+    let (mut mount, server) = (mount(), FakeWebServer::new(|_| make_response(200, "")));
+    mount.update("config/access", json!({ "address": "http://copy.test", "token": "new" })).unwrap();
+    mount.revoke(&json!({ "accessor": "a", "url": "http://nomad.test" }), &server.runtime()).await.unwrap();
+    let sent = server.take_requests();
+    assert_eq!(Vec::from_iter(sent.iter().map(|request| request.header("x-nomad-token"))), ["new", "sesame"]);
+}
+
+#[tokio::test]
+async fn a_new_global_token_may_be_missing_only_in_this_region() {
+    let server = FakeWebServer::new(|request| match request.line.starts_with("PUT") {
+        true => make_response(200, r#"{"AccessorID": "a", "SecretID": "s"}"#),
+        false => make_response(400, "Cannot delete nonexistent tokens: a"),
+    });
+    for (global, age, is_revoked) in [(true, 1, false), (true, 600, true), (false, 1, true)] {
+        let mut mount = mount();
+        mount.update("role/app", json!({ "policies": "a", "global": global })).unwrap();
+        let Ok(Effect::Act(intent)) = mount.run_for_effect(Operation::Read, "creds/app", json!({})) else { panic!() };
+        let (lease, issued) = (mount.act(&intent, &server.runtime()).await.unwrap().lease.unwrap(), mount.now);
+        mount.now = issued.plus(std::time::Duration::from_secs(age));
+        let revoked = mount.revoke_issued_at(&lease.secret, issued, &server.runtime()).await;
+        assert_eq!(revoked.is_ok(), is_revoked, "{global} {age}");
+    }
+}

@@ -1,5 +1,7 @@
 //! Creates and deletes the tokens of leases.
 
+use std::time::Duration;
+
 use http::{HeaderName, Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -10,17 +12,24 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{
     Call, Effect, ExternalContext, ExternalIntent, ExternalResult, NewLease, deleted_settings, json as record,
 };
+use holdfast_base::runtime::UnixTime;
 use holdfast_outbound::percent_encode;
 
 /// Nomad's limit for a name.
 const NAME_BYTES_MAX: usize = 256;
 
+/// A region forwards the creation of a global token, but looks only into its own copy before a deletion. For this time, that
+/// copy may lack the token.
+const REPLICATION: Duration = Duration::from_secs(600);
+
 /// The secret of a lease.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub(super) struct LeasedToken {
     pub accessor: String,
     /// The address at which Nomad has created it.
     pub url: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub global: bool,
 }
 
 /// The intent to create a token.
@@ -44,11 +53,15 @@ pub(super) async fn begin_creation(call: Call<'_>, role_name: &str) -> Result<Ef
     Ok(Effect::Act(ExternalIntent(json!(NewToken { name, role, lease: LeaseConfig::load(call.txn).await? }))))
 }
 
-pub(super) async fn connect(outside: &mut ExternalContext<'_>) -> Result<RestClient> {
+async fn connect(outside: &mut ExternalContext<'_>) -> Result<RestClient> {
     let access: Access =
         deleted_settings::load_present_or_deleted(outside.data, ACCESS).await?.ok_or_else(no_access_error)?;
+    Ok(build_client(access, outside))
+}
+
+fn build_client(access: Access, outside: &ExternalContext<'_>) -> RestClient {
     let login = (HeaderName::from_static("x-nomad-token"), access.token);
-    Ok(RestClient::new(outside, "Nomad", &access.address, access.tls.to_files(), login))
+    RestClient::new(outside, "Nomad", &access.address, access.tls.to_files(), login)
 }
 
 impl NewToken {
@@ -65,7 +78,7 @@ impl NewToken {
             );
         };
         let (token, LeaseConfig { ttl, max_ttl }) =
-            (LeasedToken { accessor: accessor.into(), url: client.url }, self.lease);
+            (LeasedToken { accessor: accessor.into(), url: client.url, global }, self.lease);
         Ok(ExternalResult {
             data: json!({ "secret_id": secret, "accessor_id": accessor }).as_object().cloned(),
             lease: Some(NewLease { secret: json!(token), ttl, max_ttl, renewable: true }),
@@ -84,19 +97,34 @@ impl NewToken {
         // An older Nomad ignores the filter.
         for token in tokens.iter().filter(|token| token["Name"] == self.name) {
             let accessor = token["AccessorID"].as_str().unwrap_or_default().into();
-            LeasedToken { accessor, url: String::new() }.delete(&client).await?;
+            LeasedToken { accessor, ..LeasedToken::default() }.delete_at(&client).await?;
         }
         Ok(())
     }
 }
 
 impl LeasedToken {
-    pub async fn delete(&self, client: &RestClient) -> Result<()> {
+    pub async fn delete(self, issued: UnixTime, mut outside: ExternalContext<'_>) -> Result<()> {
+        let client = connect(&mut outside).await?;
+        let present = self.delete_at(&client).await;
+        let former = match client.load_former(outside.data, &self.url).await? {
+            Some(access) => Some(self.delete_at(&build_client(access, &outside)).await),
+            None => None,
+        };
+        let is_missing = matches!((&present, &former), (Ok(false), None | Some(Ok(false))));
+        if is_missing && self.global && outside.now.since(issued) < REPLICATION {
+            return Err(Error::Unavailable("this region of Nomad may not have received the global token yet".into()));
+        }
+        client.confirm_deletion(&self.url, present, former)
+    }
+
+    /// Returns whether the token has existed.
+    async fn delete_at(&self, client: &RestClient) -> Result<bool> {
         let reply =
             client.send(Method::DELETE, &format!("/v1/acl/token/{}", percent_encode(&self.accessor)), None).await?;
         match reply.status {
-            StatusCode::OK if reply.body.is_empty() => Ok(()),
-            _ if reply.text().contains("Cannot delete nonexistent tokens") => client.accept_absence(&self.url),
+            StatusCode::OK if reply.body.is_empty() => Ok(true),
+            _ if reply.text().contains("Cannot delete nonexistent tokens") => Ok(false),
             _ => Err(client.refusal(&reply, &reply.text())),
         }
     }

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::rest::check_url;
 use crate::template::{REPEATED_NAMES, repeats_usernames};
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::{Call, Effect, MountTxn, json as record};
+use holdfast_backend::{Call, Effect, MountTxn, deleted_settings, json as record};
 
 pub(super) const CONNECTION: &str = "config/connection";
 
@@ -27,7 +27,7 @@ pub(super) async fn load_connection(txn: &mut dyn MountTxn) -> Result<Connection
     found.ok_or_else(|| Error::invalid("the mount has no connection to RabbitMQ: write config/connection"))
 }
 
-pub(super) async fn write_connection(call: Call<'_>) -> Result<Effect> {
+pub(super) async fn write_connection(mut call: Call<'_>) -> Result<Effect> {
     let optional = |field: &str| call.request.text(field).map(|text| text.filter(|text| !text.is_empty()));
     let username_template = optional("username_template")?.unwrap_or_else(|| DEFAULT_USERNAME_TEMPLATE.into());
     let connection = Connection {
@@ -41,6 +41,9 @@ pub(super) async fn write_connection(call: Call<'_>) -> Result<Effect> {
     check_url("connection_uri", &connection.url, "the URL of the management API, such as https://HOST:15671")?;
     if call.request.flag("verify_connection")? == Some(true) && call.told.is_none() {
         return Ok(Effect::Ask(json!(connection)));
+    }
+    if let Some(former) = record::get::<Connection>(call.txn, CONNECTION).await? {
+        deleted_settings::keep_if_moved(&mut call, &former, &former.url, &connection.url);
     }
     record::put(call.txn, CONNECTION, &connection);
     Ok(if repeats_names { Response::empty().warn(REPEATED_NAMES) } else { Response::empty() }.into())

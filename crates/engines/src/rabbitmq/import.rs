@@ -31,7 +31,7 @@ impl Importer for RabbitMq {
     fn import_lease(&self, _: &mut Import<'_>, lease: &ForeignLease<'_>) -> ImportResult<Value> {
         match lease.internal_data.text("username")? {
             username if username.is_empty() => Err(ImportError::unusable("the lease names no user")),
-            username => Ok(json!(LeasedUser { username })),
+            username => Ok(json!(LeasedUser { username, url: String::new() })),
         }
     }
 }

@@ -13,7 +13,7 @@ use holdfast_outbound::{TlsFiles, percent_encode};
 
 pub(super) struct ManagementApi {
     username: String,
-    client: RestClient,
+    pub client: RestClient,
 }
 
 impl ManagementApi {
@@ -38,16 +38,17 @@ impl ManagementApi {
         }
     }
 
-    /// Succeeds also if the user does not exist. A node that is cut off from its cluster lacks the newest users, so only a
+    /// Returns whether the user has existed. A node that is cut off from its cluster lacks the newest users, so only a
     /// write proves an absence: this creates the user without a password and without rights, and deletes it again.
-    pub async fn delete_user(&self, name: &str) -> Result<()> {
+    pub async fn delete_user(&self, name: &str) -> Result<bool> {
         let path = ["users", name];
         let mut answer = self.send(Method::DELETE, &path, None).await?;
-        if answer.status == StatusCode::NOT_FOUND {
+        let is_missing = answer.status == StatusCode::NOT_FOUND;
+        if is_missing {
             self.put(&path, json!({ "password_hash": "", "tags": "" })).await?;
             answer = self.send(Method::DELETE, &path, None).await?;
         }
-        if answer.status == StatusCode::NO_CONTENT { Ok(()) } else { Err(self.refusal(&answer)) }
+        if answer.status == StatusCode::NO_CONTENT { Ok(!is_missing) } else { Err(self.refusal(&answer)) }
     }
 
     pub async fn put(&self, path: &[&str], body: Value) -> Result<()> {

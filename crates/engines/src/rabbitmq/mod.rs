@@ -18,8 +18,8 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::intent::decode;
 use holdfast_backend::logical::Result;
 use holdfast_backend::{
-    Accounts, Backend, BoxResult, Description, ExternalContext, ExternalResult, Leases, MountTxn, RecordWrite,
-    RenewalLimits,
+    Accounts, Backend, BoxResult, Call, Description, ExternalContext, ExternalResult, Leases, MountTxn, Periodic,
+    RecordWrite, RenewalLimits, deleted_settings,
 };
 use holdfast_base::runtime::UnixTime;
 use management::ManagementApi;
@@ -40,7 +40,9 @@ impl Backend for RabbitMq {
         Description {
             accounts: Some(&Users),
             leases: Some(&Users),
+            periodic: Some(self),
             uses_host: true,
+            unnamed_records: &[deleted_settings::FOLDER],
             importer: Some(&RabbitMq),
             migrated_objects: import::KINDS,
             ..Description::PLAIN
@@ -49,6 +51,16 @@ impl Backend for RabbitMq {
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxResult<'a, Value> {
         Box::pin(async move { ManagementApi::new(decode(question)?, &outside).verify().await.map(|()| true.into()) })
+    }
+}
+
+impl Periodic for RabbitMq {
+    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
+        Box::pin(deleted_settings::are_none_left(call.txn))
+    }
+
+    fn tick<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
+        Box::pin(deleted_settings::remove_next_unneeded(call, &Users))
     }
 }
 
@@ -79,5 +91,9 @@ impl Leases for Users {
 
     fn revocation_setting(&self, _: &LeasedUser) -> Option<String> {
         Some(config::CONNECTION.into())
+    }
+
+    fn uses_deleted_role(&self, secret: &LeasedUser, key: &str) -> bool {
+        key == deleted_settings::former_key(&secret.url)
     }
 }

@@ -75,6 +75,18 @@ async fn only_a_write_proves_that_a_user_is_missing() {
 }
 
 #[tokio::test]
+async fn a_user_ends_at_both_addresses_of_a_moved_connection() {
+    let created = create_user("", &FakeWebServer::new(|_| make_response(201, ""))).await.unwrap();
+    let (mut mount, server) = (mount(""), FakeWebServer::new(|_| make_response(204, "")));
+    let copy =
+        json!({ "connection_uri": "http://copy.test", "username": "a", "password": "b", "verify_connection": false });
+    mount.update("config/connection", copy).unwrap();
+    mount.revoke(&created.lease.unwrap().secret, &server.runtime()).await.unwrap();
+    let sent = server.take_requests();
+    assert_eq!(Vec::from_iter(sent.iter().map(|request| request.header("host"))), ["copy.test", "broker.test"]);
+}
+
+#[tokio::test]
 async fn a_rollback_keeps_a_user_that_another_lease_may_have() {
     let mut mount = mount("app");
     let Ok(Effect::Act(intent)) = mount.run_for_effect(Operation::Read, "creds/app", json!({})) else { panic!() };

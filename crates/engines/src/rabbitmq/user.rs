@@ -19,6 +19,9 @@ const PASSWORD_LENGTH: usize = 36;
 #[derive(Serialize, Deserialize)]
 pub(super) struct LeasedUser {
     pub username: String,
+    /// The address at which RabbitMQ has created it; empty for an intent, an imported lease and one from before 0.6.0.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub url: String,
 }
 
 /// The intent to create a user.
@@ -48,13 +51,15 @@ pub(super) async fn begin_creation(call: Call<'_>, name: &str) -> Result<Effect>
         policy => passwords::generate_offloaded(call.txn, policy, call.entropy, call.offload).await?,
     };
     let lease = LeaseConfig::load(call.txn).await?;
-    Ok(Effect::Act(ExternalIntent(json!(NewUser { user: LeasedUser { username }, password, role, lease, may_repeat }))))
+    let user = LeasedUser { username, url: String::new() };
+    Ok(Effect::Act(ExternalIntent(json!(NewUser { user, password, role, lease, may_repeat }))))
 }
 
 impl NewUser {
     pub async fn create(self, outside: ExternalContext<'_>) -> Result<ExternalResult> {
         let connection = config::load_connection(outside.data).await?;
         let name = self.user.username.as_str();
+        let leased = LeasedUser { username: name.into(), url: connection.url.clone() };
         let api = ManagementApi::new(connection, &outside);
         // RabbitMQ would replace the existing user.
         if self.may_repeat && api.has_user(name).await.map_err(|error| Error::Unavailable(error.to_string()))? {
@@ -75,7 +80,7 @@ impl NewUser {
         let LeaseConfig { ttl, max_ttl } = self.lease;
         Ok(ExternalResult {
             data: json!({ "username": name, "password": self.password }).as_object().cloned(),
-            lease: Some(NewLease { secret: json!(self.user), ttl, max_ttl, renewable: true }),
+            lease: Some(NewLease { secret: json!(leased), ttl, max_ttl, renewable: true }),
             ..ExternalResult::default()
         })
     }
@@ -94,6 +99,11 @@ impl LeasedUser {
     pub async fn delete(self, outside: ExternalContext<'_>) -> Result<()> {
         let connection = config::load_connection(outside.data).await?;
         let api = ManagementApi::new(connection, &outside);
-        api.delete_user(&self.username).await
+        let present = api.delete_user(&self.username).await;
+        let former = match api.client.load_former(outside.data, &self.url).await? {
+            Some(connection) => Some(ManagementApi::new(connection, &outside).delete_user(&self.username).await),
+            None => None,
+        };
+        api.client.confirm_deletion(&self.url, present, former)
     }
 }

@@ -11,9 +11,6 @@ use holdfast_ldap::connection::LdapConnection;
 
 pub(super) const FOLDER: &str = "entries/";
 
-/// The ids of OpenLDAP, Active Directory and 389 Directory Server, which outlast a rename.
-const ID_ATTRIBUTES: &str = "entryUUID objectGUID nsUniqueId";
-
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct EntryIdentity {
     /// Empty if the directory does not show one.
@@ -23,11 +20,8 @@ pub(super) struct EntryIdentity {
 
 impl EntryIdentity {
     pub async fn read(directory: &mut LdapConnection, dn: &str, dereference: u32) -> Result<EntryIdentity> {
-        let ids = match directory.read_entry(dn, ID_ATTRIBUTES, dereference).await {
-            Err(Error::Forbidden(_) | Error::Invalid(_)) => Vec::new(),
-            found => found?.unwrap_or_default().bytes,
-        };
-        Ok(EntryIdentity { id: ids.iter().min().map(hex::encode).unwrap_or_default(), dn: dn.to_lowercase() })
+        let id = directory.read_id(dn, dereference).await?;
+        Ok(EntryIdentity { id: id.map(hex::encode).unwrap_or_default(), dn: dn.to_lowercase() })
     }
 
     /// A directory that was loaded from an export has new ids.

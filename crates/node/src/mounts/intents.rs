@@ -133,6 +133,12 @@ impl IntentTracker {
         }
     }
 
+    fn is_in_flight(&self, prefix: &Bytes) -> bool {
+        let attempts = self.attempts.lock();
+        let mut own = attempts.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(prefix));
+        own.any(|(_, state)| matches!(state, IntentState::InFlight))
+    }
+
     fn is_repairer(&self, key: &Bytes) -> bool {
         self.repairers.lock().values().any(|repairer| repairer == key)
     }
@@ -283,10 +289,12 @@ impl Mounts {
         Ok(())
     }
 
-    /// Returns whether a mount has intents.
+    /// Returns whether a mount has intents, or a request that is about to store one.
     pub async fn has_intents(&self, mount: &MountId) -> Result<bool> {
         let from = schema::key(Kind::Intent, mount);
-        Ok(!self.state.replicated().keys(&from, &schema::prefix_end(&from), 1).await?.is_empty())
+        // Before the stored ones, because a request stores its intent and then drops its guard.
+        let is_under_way = self.intents.is_in_flight(&from);
+        Ok(is_under_way || !self.state.replicated().keys(&from, &schema::prefix_end(&from), 1).await?.is_empty())
     }
 }
 

@@ -70,8 +70,11 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             )
             .in_namespaces()
             .risky("The program gets the server's user and network."),
-            delete("Removes the registration, unless a mount needs it.", serve!(registrations::deregister))
-                .in_namespaces(),
+            delete(
+                "Removes the registration, unless a mount or a connection needs it.",
+                serve!(registrations::deregister),
+            )
+            .in_namespaces(),
         ],
     },
     Endpoint {

@@ -13,6 +13,7 @@ use holdfast_core::api::endpoint::EndpointContext;
 use holdfast_node::lease::store::any_secret;
 use holdfast_node::mounts::plugin::MountPlugin;
 use holdfast_node::mounts::table::{Mount, MountClass};
+use holdfast_node::mounts::view::MountView;
 
 const BUILT_IN_VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.holdfast");
 
@@ -165,7 +166,7 @@ pub(super) async fn deregister(core: &Core, context: &mut EndpointContext<'_>) -
     Ok(Response::empty())
 }
 
-/// Refuses a change after which a mount could not start. Its running process would hide that until the next failover.
+/// Refuses a change after which a mount or a connection could not start. Its running process would hide that until a failover.
 async fn store_unless_needed(
     core: &Core,
     context: &mut EndpointContext<'_>,
@@ -176,6 +177,9 @@ async fn store_unless_needed(
     catalog::store(context.txn, kind, name, &plugin);
     plugin.versions.extend(catalog::declared(core, kind, name));
     core.mounts.table_in_txn(context.txn).await?;
+    if kind == PluginKind::Database {
+        return check_connections(core, context, name, &plugin).await;
+    }
     for mount in plugin_mounts(core).await? {
         let version = mount.plugin.as_ref().map_or("", |plugin| &plugin.version);
         if (PluginKind::of_class(mount.class), mount.kind.as_str()) == (kind, name)
@@ -186,6 +190,34 @@ async fn store_unless_needed(
                 "the mount {} needs this version: disable it, or tune its plugin_version",
                 mount.path
             )));
+        }
+    }
+    Ok(())
+}
+
+async fn check_connections(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    name: &str,
+    plugin: &PluginVersions,
+) -> Result<()> {
+    let table = core.mounts.table_of(context.unsealed, context.namespace()).await?;
+    let mounts: Vec<&Mount> =
+        table.all(MountClass::Secret).chain(&table.disabling).map(|found| &*found.record).collect();
+    for mount in mounts {
+        let Some(backend) = core.mounts.backend(mount) else { continue };
+        let Some(find_uses) = backend.describe().find_plugin_uses else { continue };
+        let uses = find_uses(&mut MountView::new(context.txn, mount.namespace, &mount.uuid), name).await?;
+        for used in uses {
+            let is_own = |secret: &Value| backend.leases().revocation_setting(secret).as_ref() == Some(&used.setting);
+            if plugin.choose(&canonical_version(&used.version).unwrap_or_default()).is_none()
+                && (!used.is_deleted && !mount.disabling || any_secret(context.txn, &mount.uuid, is_own).await?)
+            {
+                return Err(Error::invalid(format!(
+                    "the connection {}{} needs this version: write its plugin_version, or delete it and revoke its leases",
+                    mount.path, used.setting
+                )));
+            }
         }
     }
     Ok(())

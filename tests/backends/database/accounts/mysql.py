@@ -117,6 +117,21 @@ class MysqlFamily(Database):
             harness.expect_ended(lease.account, session)
             assert mount.count_leases() == leases, revocation
 
+    def check_shared_scans(self, harness: Harness) -> None:
+        """Revocations at the same time share their searches for definers and for sessions."""
+        mount = harness.mount()
+        leases, bystander = [mount.lease() for _ in range(16)], harness.open_session(other := mount.lease().account)
+        sessions = [harness.open_session(lease.account) for lease in leases]
+        self.sql_as("CREATE VIEW of_one AS SELECT * FROM stock", leases[5].account)
+        with ThreadPoolExecutor(len(leases)) as pool:
+            list(pool.map(mount.revoke, leases))
+        for lease, session in zip(leases, sessions, strict=True):
+            harness.expect_ended(lease.account, session)
+        self.sql_as("SELECT * FROM of_one", other)
+        left = self.sql("SELECT user FROM mysql.user WHERE user LIKE %s", f"v-{mount.path}-%")
+        assert bystander.works() and set(left) == {other.username, leases[5].account.username}
+        bystander.close()
+
     def check_missing_privileges(self, harness: Harness) -> None:
         """A lease stays while a session of its user may be open."""
         for privilege in "PROCESS", self.kill_privilege:

@@ -3,6 +3,7 @@
 import os
 import socket
 import ssl
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 
 from harness import Harness, attempt
@@ -108,6 +109,24 @@ class Redis(Service):
         mount.revoke(revoked)
         self.manage("ACL", "LOAD")
         assert mount.usernames() == {kept.account.username}
+
+    def check_missing_right_to_save(self, harness: Harness) -> None:
+        mount = harness.mount()
+        lease = mount.lease()
+        self.manage("ACL", "SETUSER", mount.admin.username, "-acl|save")
+        attempt(lambda: mount.revoke(lease))
+        assert not harness.accepts(lease.account) and mount.count_leases() == 1, "a restart would bring the user back"
+        assert attempt(lambda: mount.call("POST", "config/second", mount.connection[0].body)) is None
+        self.manage("ACL", "SETUSER", mount.admin.username, "+acl")
+        wait_for("the end of the lease", lambda: mount.count_leases() == 0)
+
+    def check_shared_saves(self, harness: Harness) -> None:
+        mount = harness.mount()
+        with ThreadPoolExecutor(16) as pool:
+            leases = list(pool.map(lambda _: mount.lease(), range(64)))
+            list(pool.map(mount.revoke, leases[:32]))
+        self.manage("ACL", "LOAD")
+        assert mount.usernames() == {lease.account.username for lease in leases[32:]}
 
 
 class ValkeyWithTls(Redis):

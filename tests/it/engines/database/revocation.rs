@@ -86,7 +86,26 @@ fn a_lease_stays_if_its_connection_leads_to_a_server_without_the_user() {
     let ((first, engine), (second, _)) = (start_with_postgres(), start_with_postgres());
     let account = Account::create(&engine, &[POSTGRES_USER], &[]);
     engine.connect_postgres(&second, "keeper:first", "", json!({})).ok();
+    first.down();
     assert!(account.revoke(&engine).text().contains("does not exist at"));
-    engine.connect_postgres(&first, "keeper:first", "", json!({})).ok();
+    first.up();
     poll_until("the user is gone", 30, || (first.made("first") == "0").then_some(()));
+}
+
+#[test]
+fn a_moved_connection_revokes_at_both_servers() {
+    needs!("postgresql");
+    let (first, engine) = start_with_postgres();
+    let second = Postgres::start();
+    let accounts = [(); 2].map(|()| Account::create(&engine, &[POSTGRES_USER], &[]));
+    for Account { user, .. } in &accounts {
+        second.sql("root", "first", &format!(r#"CREATE ROLE "{user}" LOGIN"#)).expect("a copy of the user");
+    }
+    engine.connect_postgres(&second, "root:first", "", json!({})).ok();
+    accounts[0].revoke(&engine).ok();
+    assert_eq!([first.made("first"), second.made("first")], ["1", "1"]);
+    // A retired server keeps no lease.
+    first.down();
+    accounts[1].revoke(&engine).ok();
+    assert_eq!(second.made("first"), "0");
 }

@@ -11,6 +11,7 @@ use crate::api::references::{MountChange, update_references};
 use crate::api::sys::leases::revoke_mount_leases;
 use crate::api::sys::tune::tune_new_mount;
 use crate::jobs::mount_recovery::{MountRecovery, check_room};
+use crate::jobs::mounts::store_disabled;
 use crate::jobs::prefix_revocation::revocation_cutoff;
 use crate::request::namespaces::lower_namespace_error;
 use crate::request::record_sizes::charge_shown_mount;
@@ -312,11 +313,17 @@ async fn disable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mo
             MountClass::Auth => "token credential backend cannot be disabled".into(),
         }));
     }
+    // Clients would repeat the request after a 503, and delete the data when the move has ended.
+    if found.record.is_moving() {
+        return Err(Error::invalid(format!(
+            "\"{path}\" is moving here from another namespace, and disabling it would delete its data: wait for the end of \
+             the move, and then move it back"
+        )));
+    }
     let namespace = &context.authorized.namespace;
     let warnings = update_references(core, context, namespace, &found.record, MountChange::Disable).await?;
-    let disabled = Mount { disabling: true, ..Mount::clone(&found.record) };
-    context.txn.expect_revision(&disabled.key(), found.revision);
-    disabled.store(context.txn)?;
+    context.txn.expect_revision(&found.record.key(), found.revision);
+    store_disabled(core, context.txn, Mount::clone(&found.record))?;
     if class == MountClass::Auth {
         let id = core.runtime.entropy.uuid();
         revoke_mount_leases(context.txn, namespace, &id, &path, revocation_cutoff(core)).await?;
@@ -325,7 +332,8 @@ async fn disable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mo
             vacate_path(context.unsealed, context.txn, &path);
         }
     }
-    Ok(Response { warnings, ..Response::empty() })
+    let disabled_mount = core.mounts.describe(&found.record).accounts.is_some().then(|| Box::new(found.record.uuid));
+    Ok(Response { warnings, disabled_mount, ..Response::empty() })
 }
 
 /// Refuses a path that names a mount of a namespace below that of the request.

@@ -1,19 +1,25 @@
 //! One attempt of a request, from the start of its transaction to the commit.
 
 use crate::Core;
+use crate::jobs::leases::await_mount_leases;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::external::NextStep;
 use crate::request::init_exchange;
+use crate::request::pipeline::commands::stores_setting;
 use crate::request::pipeline::consistency::ReadProof;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::upgrades::await_upgrades;
 use holdfast_backend::logical::{Error, Request, Response, Result, no_effect};
 use holdfast_base::limits;
 use holdfast_base::runtime::failpoint::plant;
+use holdfast_base::runtime::meter::INLINE_BYTES;
 use holdfast_base::telemetry::RequestStep;
 use holdfast_node::self_init::progress::put_exchange;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
+
+/// Each write to these paths restarts the counters of a quota, or the failed plugins.
+const RESTARTING_PATHS: [&str; 2] = ["sys/quotas/", "sys/plugins/"];
 
 /// All that ends with a conflict. `state` has what survives it.
 pub(super) struct Attempt<'a> {
@@ -46,6 +52,19 @@ impl<'a> Attempt<'a> {
             txn.raw_txn().bind_to_term(term);
         }
         Attempt { core, request, state, unsealed, txn, is_refused: false, proof }
+    }
+
+    /// Returns whether the attempt stores a setting, and needs no commit if the stored one is equal.
+    pub(super) fn may_repeat_setting(&mut self, done: &Result<AttemptResult>) -> bool {
+        let Attempt { core, request, state, txn, .. } = self;
+        request.operation.writes()
+            && stores_setting(&state.target)
+            && matches!(done, Ok(AttemptResult { next: NextStep::Respond(_), .. }))
+            && !RESTARTING_PATHS.iter().any(|path| request.path.starts_with(path))
+            && state.init_name.is_none()
+            && !state.on_standby
+            && (1..=INLINE_BYTES).contains(&txn.written_bytes())
+            && txn.raw_txn().required_cluster_version() <= core.raft.cluster_version()
     }
 
     /// Takes the next step. Returns `None` if another service was asked: the next attempt then has its answer.
@@ -100,6 +119,10 @@ impl<'a> Attempt<'a> {
         if response.upgrades {
             Box::pin(await_upgrades(core, unsealed, state.namespace.id())).await;
             state.record_time(core, RequestStep::Raft);
+        }
+        if let Some(mount) = response.disabled_mount.take() {
+            response.warnings.extend(Box::pin(await_mount_leases(core, &mount)).await);
+            state.record_time(core, RequestStep::Outside);
         }
         Ok(Some(response))
     }
