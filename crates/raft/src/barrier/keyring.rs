@@ -83,6 +83,13 @@ impl Keyring {
         EncryptedValue { term: self.active, bytes: bytes.into() }
     }
 
+    /// Returns whether `stored` is `plaintext`, encrypted with the active term.
+    pub(super) fn is_sealed_now(&self, key: &[u8], stored: &[u8], plaintext: &[u8]) -> bool {
+        stored.get(1..HEADER) == Some(&self.active.to_be_bytes()[..])
+            && stored.len() == HEADER + cipher::NONCE + cipher::TAG + plaintext.len()
+            && self.open(key, stored).is_ok_and(|opened| opened[..] == *plaintext)
+    }
+
     /// Decrypts the value that is stored under `key`.
     ///
     /// # Errors

@@ -179,6 +179,25 @@ impl Txn {
         Ok(false)
     }
 
+    /// Like [`Txn::is_outdated`], for the ranges of the read set.
+    pub async fn has_outdated_range(&mut self) -> io::Result<bool> {
+        if self.state.observed_index() <= self.began {
+            return Ok(false);
+        }
+        for range in &self.ranges {
+            let (keys, revision) = self.state.keys_and_revision(&range.from, &range.to, range.limit as usize).await?;
+            if (keys.len(), revision) != (range.count as usize, range.revision) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns whether the transaction began after the entry `index`, and no later entry has been applied.
+    pub(super) fn has_seen_all_until(&self, index: u64) -> bool {
+        index.max(self.state.observed_index()) <= self.began
+    }
+
     /// Empties the read set. Only deliberate bugs of the simulator do that.
     pub fn forget_reads(&mut self) {
         self.checks.clear();
@@ -227,11 +246,9 @@ impl Txn {
         self.writes.insert(key, None);
     }
 
-    /// Returns whether there is nothing to commit.
-    /// Returns the stored keys of the records that the transaction has found or written.
-    pub fn touched_keys(&self) -> impl Iterator<Item = &[u8]> {
-        let found = self.checks.iter().filter(|(_, revision)| **revision > 0).map(|(key, _)| key);
-        found.chain(self.writes.keys()).map(|key| &key[..])
+    /// Returns the stored keys of the records that the transaction has found.
+    pub(super) fn found_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.checks.iter().filter(|(_, revision)| **revision > 0).map(|(key, _)| &key[..])
     }
 
     pub fn is_read_only(&self) -> bool {

@@ -377,6 +377,31 @@ impl BarrierTxn {
         self.txn.is_read_only() && !self.cached.values().any(|known| matches!(known, CachedValue::Written(..)))
     }
 
+    /// Forgets the writes if none of them changes its record. `last_index` is the end of the log. It must have no entry that
+    /// the transaction has not seen: a client may be taking back a write whose outcome is still unknown.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn drop_repeated_writes(&mut self, last_index: u64) -> Result<(), BarrierError> {
+        if !self.txn.is_read_only() || !self.ahead.is_empty() || !self.txn.has_seen_all_until(last_index) {
+            return Ok(());
+        }
+        for (key, known) in &self.cached {
+            let CachedValue::Written(value, _) = known else { continue };
+            let is_repeated = match (self.txn.get(key).await?, value) {
+                (Some(stored), Some(value)) => self.keyring.is_sealed_now(key, &stored.value, value),
+                (stored, value) => stored.is_none() && value.is_none(),
+            };
+            if !is_repeated {
+                return Ok(());
+            }
+        }
+        if self.txn.has_seen_all_until(last_index) {
+            self.cached.retain(|_, known| matches!(known, CachedValue::Read(_)));
+        }
+        Ok(())
+    }
+
     pub fn changes(&self) -> impl Iterator<Item = Change<'_>> {
         let own = self.cached.iter().filter_map(|(key, known)| match known {
             CachedValue::Written(value, before) => Some((key, value.as_ref(), *before)),
@@ -384,6 +409,11 @@ impl BarrierTxn {
         });
         let all = own.chain(self.ahead.iter().map(|(key, value)| (key, Some(value), 0)));
         all.map(|(key, value, before)| Change { stored_key: key, before, after: size_of_pair(key, value) })
+    }
+
+    /// Returns the stored keys of the records that the transaction has found or sets.
+    pub fn touched_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.txn.found_keys().chain(self.changes().filter(|change| change.after > 0).map(|change| change.stored_key))
     }
 
     /// Returns the size of the keys and plain values that the transaction sets, in bytes.
@@ -467,6 +497,25 @@ mod tests {
             txn.expect_revision(&name, std::mem::replace(&mut viewed, present));
             txn.put(name.clone(), b"from the view");
             assert_eq!(store.commit(txn).await, Outcome::Conflict { key: name.clone() }, "{value:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_repeated_write_is_kept_while_the_log_has_an_unseen_entry() {
+        let (mut store, name) = (Store::new().await, key(Kind::Setting, b"a"));
+        let begin = |store: &Store| {
+            let mut txn = store.begin();
+            txn.put(name.clone(), b"same");
+            txn
+        };
+        let (first, mut outdated) = (begin(&store), begin(&store));
+        store.commit(first).await;
+        outdated.drop_repeated_writes(0).await.unwrap();
+        assert!(!outdated.is_read_only());
+        for (unapplied, is_dropped) in [(0, true), (1, false)] {
+            let mut txn = begin(&store);
+            txn.drop_repeated_writes(store.state.applied() + unapplied).await.unwrap();
+            assert_eq!(txn.is_read_only(), is_dropped);
         }
     }
 

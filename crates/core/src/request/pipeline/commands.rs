@@ -93,14 +93,18 @@ fn name_of_change(target: &Target, is_deletion: bool) -> Option<String> {
     if target.is_read_only() || target.is_login() {
         return None;
     }
-    let counts = match (target.endpoint, target.backend_endpoint) {
-        _ if always_counts => true,
+    if always_counts || stores_setting(target) { name_of_row(target) } else { None }
+}
+
+/// Returns whether a write of the target stores a setting.
+pub(super) fn stores_setting(target: &Target) -> bool {
+    let is_engine = || target.mount.as_ref().is_none_or(|mount| mount.class == MountClass::Secret);
+    match (target.endpoint, target.backend_endpoint) {
         (Some(builtin), _) => builtin.endpoint().is_some_and(is_setting),
         // In an engine, an object with a free path is a secret of its user.
-        (_, Some(row)) if row.path.ends_with("...}") && target.mount.as_ref()?.class == MountClass::Secret => false,
+        (_, Some(row)) if row.path.ends_with("...}") && is_engine() => false,
         (_, row) => row.is_some_and(is_setting),
-    };
-    if counts { name_of_row(target) } else { None }
+    }
 }
 
 /// Returns the pattern of the endpoint, after the type of its mount.

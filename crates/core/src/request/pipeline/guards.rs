@@ -4,6 +4,7 @@ use std::pin::pin;
 
 use crate::Core;
 use crate::api::endpoint::AnonymousHandler;
+use crate::request::approvals::is_for_approval;
 use crate::request::authorize::{AuthorizedRequest, RouteMatch};
 use crate::request::external::NextStep;
 use crate::request::login::SEAL_PATH;
@@ -60,6 +61,10 @@ pub(super) async fn run_attempt(core: &Core, request: &Request, state: &mut Requ
     });
     let done = memory.scope(steps).await;
     attempt.report_slot_time(meter.slot_time);
+    if attempt.may_repeat_setting(&done) {
+        let (_, last_index, _) = core.raft.term_and_indexes();
+        Box::pin(attempt.txn.drop_repeated_writes(last_index)).await?;
+    }
     // 8. An answer without a commit comes from one state, which has all acknowledged writes.
     attempt.verify_reads(epoch, &done).await?;
     let done = if attempt.state.on_standby { standby::keep_if_final(&attempt, done)? } else { done? };
@@ -197,7 +202,8 @@ impl Attempt<'_> {
         let ends_token =
             is_allowed && target.wrapping_use() != WrappingUse::None && consumes_caller_token(caller, self.request);
         let is_counted = self.state.use_epoch.is_some();
-        if is_counted || ends_token || target.needs_no_policy() {
+        // The token of a waiting request opens nothing else, so no other request spends it.
+        if is_counted || ends_token || is_for_approval(&caller.entry) || target.needs_no_policy() {
             return Ok(false);
         }
         self.confirm_audit().await?;
