@@ -61,6 +61,11 @@ impl ReferenceIndex {
         folders.into_iter().map(move |folder| format!("{}{folder}{name}", self.entries))
     }
 
+    /// Returns the folders with the entries of all records that may refer to `target`.
+    pub fn entry_folders(&self, target: &str) -> [String; 2] {
+        [folder_of(target).as_str(), ANY_TARGET].map(|folder| format!("{}{folder}", self.entries))
+    }
+
     /// Calls `visit` with the name and the bytes of each record that refers to `target` or cannot be read, until it returns
     /// false. The commit fails if another request changes such a record, or adds one.
     pub async fn for_each(
@@ -70,7 +75,7 @@ impl ReferenceIndex {
         mut visit: impl FnMut(String, &[u8]) -> Result<bool> + Send,
     ) -> Result<()> {
         let folders = match txn.has_complete_indexes().await? {
-            true => [folder_of(target).as_str(), ANY_TARGET].map(|folder| format!("{}{folder}", self.entries)).to_vec(),
+            true => self.entry_folders(target).to_vec(),
             false => vec![self.records.to_string()],
         };
         let mut seen = BTreeSet::new();

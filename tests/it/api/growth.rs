@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use holdfast_backend::logical::Operation::{self, Delete, List, Read, Update};
 use holdfast_base::limits::Limits;
 use holdfast_base::records::schema::Kind;
+use holdfast_node::state::policies;
 use holdfast_node::state::reference_cursor::ReferenceCursor;
 use serde_json::{Value, json};
 
@@ -212,7 +213,54 @@ async fn references_of_the_last_release_are_found_before_and_after_they_are_inde
             node.call(Delete, &format!("{namespace}{path}"), &node.root, json!({})).await.expect(path);
         }
     }
-    assert_eq!(entries(&node).await.len(), written.len() - 2 * 4);
+    assert_eq!(entries(&node).await.len(), written.len() - 2 * 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_and_a_merge_read_no_other_policies() {
+    let node = LocalNode::start().await;
+    node.write("sys/mounts/old", json!({ "type": "kv" })).await;
+    let ids = create_entities(&node, 2).await;
+    for (name, path) in [("other", "other/*"), ("mount", "old/*"), ("entity", format!("kv/{}", ids[0]).as_str())] {
+        let policy = format!(r#"path "{path}" {{ capabilities = ["read"] }}"#);
+        node.write(&format!("sys/policies/acl/{name}"), json!({ "policy": policy })).await;
+    }
+    // A request that reads this record fails.
+    node.change_records(Default::default(), async |txn| txn.put(policies::key("other"), b"")).await;
+    for (path, body, name) in [
+        ("sys/remount", json!({ "from": "old", "to": "new" }), "mount"),
+        ("identity/entity/merge", json!({ "from_entity_ids": [ids[0]], "to_entity_id": ids[1] }), "entity"),
+    ] {
+        let warnings = node.call(Update, path, &node.root, body).await.expect(path).warnings.concat();
+        assert!(warnings.contains(&format!("policy {name:?}")), "{warnings}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_setting_is_stored_again_only_for_a_new_key_or_a_quota() {
+    let node = LocalNode::start().await;
+    node.write("sys/mounts/transit", json!({ "type": "transit" })).await;
+    node.write("sys/mounts/kv", json!({ "type": "kv" })).await;
+    let commits = async |path: &str, body: &Value| {
+        let before = node.applied_index();
+        node.write(path, body.clone()).await;
+        node.applied_index() > before
+    };
+    for (path, body, always_commits) in [
+        ("sys/mounts/transit/tune", json!({ "description": "keys" }), false),
+        ("transit/config/keys", json!({ "disable_upsert": true }), false),
+        ("kv/app", json!({ "key": "value" }), true),
+        ("sys/quotas/rate-limit/all", json!({ "rate": 100_000 }), true),
+    ] {
+        assert!(commits(path, &body).await, "{path}");
+        match always_commits {
+            true => assert!(commits(path, &body).await, "{path}"),
+            // A job may commit at the same time.
+            false => wait_until(path, async || !commits(path, &body).await).await,
+        }
+        node.write("sys/rotate", json!({})).await;
+        assert!(commits(path, &body).await, "{path} keeps the old key");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

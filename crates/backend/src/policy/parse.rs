@@ -56,6 +56,11 @@ pub fn depends_on_slashes(text: &str) -> bool {
     text.contains("{{") && Policy::parse_stored("", text).is_ok_and(|policy| policy.rules.iter().any(depends))
 }
 
+/// Returns whether a rule denies its path, or limits its parameters.
+pub fn is_restricting(rule: &PathRule) -> bool {
+    rule.capabilities.has(Capability::Deny) || !rule.parameters.is_empty()
+}
+
 impl Policy {
     /// Parses a policy; `name` must be folded.
     ///

@@ -13,7 +13,7 @@ use holdfast_node::mounts::table::{Mount, MountClass};
 use holdfast_node::mounts::view::MountView;
 use holdfast_node::namespace::keys;
 use holdfast_node::state::reference_cursor::{CLUSTER_VERSION, ReferenceCursor};
-use holdfast_node::state::{UnsealedKeys, policies};
+use holdfast_node::state::{UnsealedKeys, policy_references};
 use holdfast_raft::barrier::BarrierTxn;
 
 /// Indexes at most `page` records. Returns whether there was any work.
@@ -52,7 +52,8 @@ async fn index_page(
         return Ok(None);
     }
     let router = core.mounts.table_of(unsealed, namespace).await?;
-    let mut indexes = BTreeMap::from([(([0; 16], policies::REFERENCES.entries), (&policies::REFERENCES, None))]);
+    let policies = &policy_references::INDEX;
+    let mut indexes = BTreeMap::from([(([0; 16], policies.entries), (policies, None))]);
     for found in router.all(MountClass::Secret).chain(router.all(MountClass::Auth)) {
         for index in indexes_of(core, &found.record) {
             indexes.insert((found.record.uuid, index.entries), (index, Some(found)));

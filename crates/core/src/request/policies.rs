@@ -9,10 +9,9 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::{codec, schema};
 use holdfast_base::runtime::UnixTime;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_node::state::policies::{
-    PolicyRecord, StoredPolicy, expiry_key, key, parse_expiry_key, update_references,
-};
+use holdfast_node::state::policies::{PolicyRecord, StoredPolicy, expiry_key, key, parse_expiry_key};
 use holdfast_node::state::policy_history::{self, PolicyVersion};
+use holdfast_node::state::policy_references::update_references;
 use holdfast_node::state::views::VersionedRecord;
 use holdfast_raft::barrier::BarrierTxn;
 

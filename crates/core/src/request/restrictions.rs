@@ -4,7 +4,8 @@ use std::fmt;
 
 use crate::Core;
 use holdfast_backend::logical::Result;
-use holdfast_backend::policy::{Capability, PathRule};
+use holdfast_backend::policy::name::normalize_list;
+use holdfast_backend::policy::parse::is_restricting;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_node::identity::Entity;
 use holdfast_node::identity::resolve::groups_with_ancestors;
@@ -28,11 +29,6 @@ impl fmt::Display for Restriction {
             Restriction::Policy(name) => write!(f, "is restricted by the policy {name:?}"),
         }
     }
-}
-
-/// Returns whether a rule denies its path, or limits its parameters.
-pub(crate) fn is_restricting(rule: &PathRule) -> bool {
-    rule.capabilities.has(Capability::Deny) || !rule.parameters.is_empty()
 }
 
 impl Core {
@@ -60,7 +56,7 @@ impl Core {
         let mut found =
             Vec::from_iter(self.is_group_enforced(unsealed, txn, id).await?.then_some(Restriction::SecondFactor));
         for group in groups_with_ancestors(txn, vec![id.to_string()]).await? {
-            found.extend(self.restricting_policies(unsealed, txn.namespace(), group.policies).await?);
+            found.extend(self.restricting_policies(unsealed, txn.namespace(), normalize_list(&group.policies)).await?);
         }
         Ok(found)
     }

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::template::AllowedChars;
 use holdfast_backend::policy::{Capability, Policy};
-use holdfast_backend::reference_index::ReferenceIndex;
 use holdfast_base::records::codec::{self, AddedFields, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
@@ -143,30 +142,6 @@ pub fn key(name: &str) -> Bytes {
     schema::key(schema::Kind::Policy, name.as_bytes())
 }
 
-/// The beginning of the accessor of every auth method, and the only target of [`REFERENCES`].
-pub const ACCESSOR_START: &str = "auth_";
-
-/// The policies that may name the accessor of an auth method.
-pub const REFERENCES: ReferenceIndex = ReferenceIndex {
-    records: "\x42",
-    entries: "\x50policy-references/",
-    targets: |stored| {
-        let policy: StoredPolicy = codec::decode(b"", stored).ok()?;
-        Some(Vec::from_iter(policy.text.contains(ACCESSOR_START).then(|| ACCESSOR_START.to_string())))
-    },
-};
-
-/// Updates [`REFERENCES`] for a policy that the transaction writes or deletes.
-pub fn update_references(txn: &mut BarrierTxn, old: Option<&StoredPolicy>, new: Option<&StoredPolicy>) {
-    // Most policies have no entry, and need not be encoded again.
-    let entries = |policy: Option<&StoredPolicy>| match policy.filter(|policy| policy.text.contains(ACCESSOR_START)) {
-        Some(policy) => REFERENCES.entry_keys(&policy.name, &policy.encode()).collect(),
-        None => Vec::new(),
-    };
-    entries(old).into_iter().for_each(|entry| txn.delete(entry.into()));
-    entries(new).into_iter().for_each(|entry| txn.put(entry.into(), b""));
-}
-
 /// Returns a policy's key in the index of expirations, which is sorted by time.
 pub fn expiry_key(at: UnixTime, name: &str) -> Bytes {
     schema::key(schema::Kind::PolicyExpiry, &[at.0.max(0).to_be_bytes().as_slice(), name.as_bytes()].concat())
@@ -199,12 +174,6 @@ pub fn parse_expiry_key(key: &[u8]) -> Option<(NamespaceId, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_index_has_the_keys_of_the_schema() {
-        assert_eq!(REFERENCES.records, key(""));
-        assert_eq!(REFERENCES.entries, crate::state::settings::key(schema::POLICY_REFERENCES));
-    }
 
     #[test]
     fn an_expiry_key_names_its_namespace() {

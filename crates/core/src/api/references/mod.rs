@@ -2,6 +2,7 @@
 //! mount. Otherwise the change is refused, or its response names the restriction.
 
 pub(crate) mod policies;
+mod policy_cursor;
 mod users;
 
 use crate::Core;

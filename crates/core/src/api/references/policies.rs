@@ -1,27 +1,29 @@
 //! Finds the rules of policies that stop matching after a change. The server never edits a policy's text, so it refuses the
 //! change until each such restriction has a counterpart in its policy. The other rules get a warning.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
+use super::policy_cursor::PolicyCursor;
 use super::{MountChange, RankedWarnings, ReferenceUpdate, SEARCHED_RECORDS_MAX, warnings_or_failure};
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
-use crate::api::identity::records::RecordCursor;
-use crate::request::restrictions::is_restricting;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::policy::parse::is_restricting;
 use holdfast_backend::policy::pattern::Pattern;
+use holdfast_backend::policy::template::{self, AllowedChars, TemplateBudget};
 use holdfast_backend::policy::{Capability, PathRule, Policy};
-use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::records::schema::Kind;
-use holdfast_node::identity::Entity;
+use holdfast_node::identity::{Alias, Entity};
 use holdfast_node::mounts::table::MountClass;
-use holdfast_node::mounts::view::MountView;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_node::state::policies::{self, StoredPolicy};
+use holdfast_node::state::policies::StoredPolicy;
+use holdfast_node::state::policy_references::Topic;
 
 const LIFTS_FROM_ABOVE: &str =
     "the change would lift the restriction of a policy in a namespace above: ask its administrator to make it";
+
+const IDENTITY_PATHS: Topic<'_> = Topic::Folder("identity/");
 
 impl ReferenceUpdate<'_, '_> {
     pub(super) async fn find_stranded_rules(&self) -> Result<Vec<String>> {
@@ -63,35 +65,22 @@ impl ReferenceUpdate<'_, '_> {
                     vec![path_after_move(&rule.path, old, new)]
                 }
             };
-            let checked = check_counterparts(core, unsealed, namespace, &new_paths).await;
-            // A caller must not learn about the policies above the namespace of its request.
+            let topics = [Topic::Folder(&from)];
+            let checked = check_counterparts(core, unsealed, namespace, &topics, &new_paths).await;
             let own = &self.context.authorized.namespace;
             if namespace != own.id() && own.is_within(namespace) {
-                checked.map_err(|error| {
-                    if matches!(error, Error::Invalid(_)) { Error::invalid(LIFTS_FROM_ABOVE) } else { error }
-                })?;
+                checked.map_err(hide_policy)?;
                 continue;
             }
             checked?;
-            warnings.extend(find_rules(core, unsealed, namespace, &is_stranded).await?);
+            warnings.extend(find_rules(core, unsealed, namespace, &topics, &is_stranded).await?);
         }
         Ok(warnings)
     }
 
     async fn find_rules_with_accessor(&self) -> Result<Vec<String>> {
         let has_accessor = |rule: &PathRule| is_restricting(rule) && rule.path.contains(&self.mount.accessor);
-        // A concurrent write of a policy must not delay the request.
-        let mut reads = self.core.state.begin_in(self.context.unsealed, self.source.id());
-        let (mut warnings, mut searched) = (RankedWarnings::default(), 0);
-        let search = |name: String, stored: &[u8]| {
-            searched += 1;
-            warn_of_rules(&codec::decode(&policies::key(&name), stored)?, &has_accessor, &mut warnings);
-            Ok(searched < SEARCHED_RECORDS_MAX)
-        };
-        policies::REFERENCES
-            .for_each(&mut MountView::of_namespace(&mut reads), policies::ACCESSOR_START, search)
-            .await?;
-        Ok(warnings.into_list())
+        find_rules(self.core, self.context.unsealed, self.source.id(), &[Topic::Accessor], &has_accessor).await
     }
 }
 
@@ -117,7 +106,16 @@ pub(crate) async fn check_rename(
             || is_restricting(rule) && templates.iter().any(|template| rule.path.contains(template))
     };
     let [old_template, new_template] = [old_name, new_name].map(|name| format!("identity.{kind}s.names.{name}."));
+    let inserting = match kind {
+        "entity" if has_generated_name(id, old_name) => Vec::new(),
+        "entity" => templates.clone(),
+        _ => vec![format!("{old_template}name"), format!("identity.groups.ids.{id}.name")],
+    };
     let new_paths = |rule: &PathRule, all: &[PathRule]| {
+        let left = inserting.iter().find_map(|template| path_with_value(rule, all, template, old_name));
+        if let Some(path) = left.filter(|path| !has_counterpart(rule, all, path)) {
+            return vec![path];
+        }
         if rule.path.contains(&old_template) {
             return vec![rule.path.replace(&old_template, &new_template)];
         }
@@ -128,8 +126,72 @@ pub(crate) async fn check_rename(
         let is_adapted = spellings.iter().any(|path| has_counterpart(rule, all, path));
         Vec::from_iter(spellings.into_iter().take(usize::from(is_lifted && !is_adapted)))
     };
-    Box::pin(check_counterparts(core, context.unsealed, context.namespace(), &new_paths)).await?;
-    Box::pin(find_rules(core, context.unsealed, context.namespace(), &has_name)).await
+    let topics = [IDENTITY_PATHS, Topic::IdentityTemplate];
+    Box::pin(check_identity_rules(core, context, &new_paths)).await?;
+    Box::pin(find_rules(core, context.unsealed, context.namespace(), &topics, &has_name)).await
+}
+
+/// Refuses another name for an entity's alias if a restriction would move away from the path with its old name.
+pub(crate) async fn check_alias_rename(core: &Core, context: &EndpointContext<'_>, old: &Alias) -> Result<()> {
+    let template = format!("identity.entity.aliases.{}.name", old.mount_accessor);
+    let new_paths =
+        |rule: &PathRule, all: &[PathRule]| Vec::from_iter(path_with_value(rule, all, &template, &old.name));
+    check_counterparts(core, context.unsealed, context.namespace(), &[Topic::Accessor], &new_paths).await
+}
+
+/// Such a name is only a placeholder until an operator chooses one.
+fn has_generated_name(id: &str, name: &str) -> bool {
+    name.strip_prefix("entity_").is_some_and(|start| start.len() >= 8 && id.starts_with(start))
+}
+
+/// Returns the path that a rule no longer restricts once `template` loses this value. The paths of `identity/` follow their
+/// object, and a limit on parameters is lifted only by a wider rule.
+fn path_with_value(rule: &PathRule, all: &[PathRule], template: &str, value: &str) -> Option<String> {
+    let (is_used, budget) = (Cell::new(false), TemplateBudget::default());
+    let insert = |name: &str| {
+        is_used.set(is_used.get() || name == template);
+        budget.look_up(|| Some(if name == template { value.to_string() } else { ["{{", name, "}}"].concat() }))
+    };
+    let path = template::fill(&rule.path, AllowedChars::default(), &insert)?.path;
+    let is_wider =
+        |other: &PathRule| !is_restricting(other) && Pattern::parse(&other.path).is_some_and(|it| it.matches(&path));
+    let is_lifted = is_used.get() && (rule.capabilities.has(Capability::Deny) || all.iter().any(is_wider));
+    (is_lifted && !path.starts_with("identity/")).then_some(path)
+}
+
+/// Checks the counterparts in the request's namespace, and those of the rules above that name a path in it.
+async fn check_identity_rules(core: &Core, context: &EndpointContext<'_>, new_paths: NewPaths<'_>) -> Result<()> {
+    let own = &context.authorized.namespace;
+    check_counterparts(core, context.unsealed, own.id(), &[IDENTITY_PATHS, Topic::IdentityTemplate], new_paths).await?;
+    let levels = Vec::from_iter(own.lineage().rev().map(|record| record.id()).chain([NamespaceId::ROOT]).skip(1));
+    for namespace in levels {
+        let prefix = own.path_from(namespace).unwrap_or_default();
+        // A template above has the values of another entity.
+        let within = |rule: &PathRule| {
+            let path = prefix.split_inclusive('/').try_fold(rule.path.as_str(), |rest, name| {
+                rest.strip_prefix(name).or_else(|| rest.strip_prefix("+/"))
+            })?;
+            (!rule.templated).then(|| PathRule { path: path.to_string(), ..rule.clone() })
+        };
+        let from_above = |rule: &PathRule, all: &[PathRule]| {
+            let Some(inner) = within(rule).filter(|inner| inner.path.starts_with("identity/")) else {
+                return Vec::new();
+            };
+            let all = Vec::from_iter(all.iter().filter_map(within));
+            let missing = new_paths(&inner, &all).into_iter().filter(|path| !has_counterpart(&inner, &all, path));
+            missing.map(|path| format!("{prefix}{path}")).collect()
+        };
+        let folder = format!("{prefix}identity/");
+        check_counterparts(core, context.unsealed, namespace, &[Topic::Folder(&folder)], &from_above)
+            .await
+            .map_err(hide_policy)?;
+    }
+    Ok(())
+}
+
+/// A caller must not learn about the policies above the namespace of its request.
+fn hide_policy(error: Error) -> Error {
+    if matches!(error, Error::Invalid(_)) { Error::invalid(LIFTS_FROM_ABOVE) } else { error }
 }
 
 /// Refuses a merge after which a rule on the name or the id of an ended entity would no longer restrict.
@@ -145,9 +207,13 @@ pub(crate) async fn check_merge(
     let (old, new) = (BTreeSet::from_iter(ended.iter().flat_map(paths).map(|path| path.to_lowercase())), paths(heir));
     let new_paths = |rule: &PathRule, all: &[PathRule]| {
         let is_lifted = old.contains(&rule.path.to_lowercase()) && !has_counterpart(rule, all, &new[1]);
-        Vec::from_iter(is_lifted.then(|| new[0].clone()))
+        let left = ended.iter().filter(|_| rule.templated).flat_map(|Entity { id, name, .. }| {
+            let by_name = path_with_value(rule, all, "identity.entity.name", name);
+            [path_with_value(rule, all, "identity.entity.id", id), by_name.filter(|_| !has_generated_name(id, name))]
+        });
+        Vec::from_iter(left.chain([is_lifted.then(|| new[0].clone())]).flatten())
     };
-    Box::pin(check_counterparts(core, context.unsealed, context.namespace(), &new_paths)).await
+    Box::pin(check_identity_rules(core, context, &new_paths)).await
 }
 
 /// Returns the warnings for the entities with these ids, which a merge ends.
@@ -158,7 +224,8 @@ pub(crate) async fn merge_warnings(core: &Core, context: &EndpointContext<'_>, i
         rule.path.split('/').any(|segment| ids.contains(segment))
             || is_restricting(rule) && TEMPLATES.iter().any(|template| rule.path.contains(template))
     };
-    warnings_or_failure(Box::pin(find_rules(core, context.unsealed, context.namespace(), &has_entity)).await)
+    let topics: Vec<Topic<'_>> = ids.iter().copied().map(Topic::Id).chain([Topic::IdentityTemplate]).collect();
+    warnings_or_failure(Box::pin(find_rules(core, context.unsealed, context.namespace(), &topics, &has_entity)).await)
 }
 
 /// Returns the paths at which a restricting rule must hold after the change. It also gets all rules of that policy.
@@ -168,9 +235,10 @@ async fn check_counterparts(
     core: &Core,
     unsealed: &UnsealedKeys,
     namespace: NamespaceId,
+    topics: &[Topic<'_>],
     new_paths: NewPaths<'_>,
 ) -> Result<()> {
-    let mut policies = RecordCursor::in_namespace(core, unsealed, namespace, Kind::Policy, "")?;
+    let mut policies = PolicyCursor::new(core, unsealed, namespace, topics).await?;
     while let Some(StoredPolicy { name, text, .. }) = policies.next().await? {
         let Ok(Policy { rules, .. }) = Policy::parse_stored(&name, &text) else { continue };
         for rule in rules.iter().filter(|rule| is_restricting(rule)) {
@@ -226,9 +294,10 @@ async fn find_rules(
     core: &Core,
     unsealed: &UnsealedKeys,
     namespace: NamespaceId,
+    topics: &[Topic<'_>],
     is_stranded: &(dyn Fn(&PathRule) -> bool + Sync),
 ) -> Result<Vec<String>> {
-    let mut policies = RecordCursor::in_namespace(core, unsealed, namespace, Kind::Policy, "")?;
+    let mut policies = PolicyCursor::new(core, unsealed, namespace, topics).await?;
     let mut warnings = RankedWarnings::default();
     for _ in 0..SEARCHED_RECORDS_MAX {
         let Some(policy) = policies.next().await? else { break };

@@ -20,10 +20,9 @@ use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::telemetry::Metric;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_node::state::policies::{
-    PolicyDefaults, PolicyRecord, StoredPolicy, expiry_key_in, key, update_references,
-};
+use holdfast_node::state::policies::{PolicyDefaults, PolicyRecord, StoredPolicy, expiry_key_in, key};
 use holdfast_node::state::policy_history::PolicyVersion;
+use holdfast_node::state::policy_references::update_references;
 use holdfast_node::state::views::VersionedRecord;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -449,6 +448,14 @@ fn requested_expiry(request: &Request, now: UnixTime) -> Result<Option<UnixTime>
         None => None,
     };
     match (ttl, expiration) {
+        // A script whose variable is not set must not get a permanent policy.
+        (None, None) => {
+            match [TTL.name, EXPIRATION.name].into_iter().find(|name| request.field(name).is_some_and(Value::is_string))
+            {
+                Some(name) => Err(Error::field(name, "must not be blank")),
+                None => Ok(None),
+            }
+        }
         (Some(_), Some(_)) => Err(Error::invalid("cannot supply both 'expiration' and 'ttl' for policies")),
         (ttl, expiration) => Ok(expiration.or(ttl.map(|seconds| now.plus(Duration::from_secs(seconds))))),
     }
