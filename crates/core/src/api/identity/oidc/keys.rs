@@ -1,6 +1,7 @@
 //! Keys that sign identity tokens. The next key is published before it is used, so that clients which cache the public
 //! keys already know it. A key that is too old is replaced when the next token is signed.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::rotation::timing::unless_future;
 use holdfast_backend::{MountTxn, json as record, record_cache};
 use holdfast_base::runtime::{Entropy, Offload, Pool, UnixTime};
+use holdfast_node::unseal::response_without_envelope;
 
 pub(super) const KEYS: &str = "oidc/key/";
 
@@ -176,29 +178,49 @@ pub(super) async fn load_signing_key(
     context: &mut EndpointContext<'_>,
     name: &str,
 ) -> Result<Option<Arc<NamedKey>>> {
-    let memory = core.mounts.open_cache(context.unsealed, &context.authorized.mount).await?;
-    let path = format!("{KEYS}{name}");
-    let found = record_cache::get(&mut context.mount_view(), &memory, &path, record::decode::<NamedKey>).await?;
-    let Some(mut key) = found else { return Ok(None) };
+    let Some(mut key) = find_cached_key(core, context, name).await? else { return Ok(None) };
     if context.now.since(unless_future(key.signing.since, context.now)) >= key.rotation_period
         && admits_rotation(core).await?
     {
         let (runtime, key) = (&core.runtime, Arc::make_mut(&mut key));
         key.rotate(key.verification_ttl, context.now, &runtime.entropy, &runtime.offload).await?;
-        record::put(&mut context.mount_view(), &path, key);
+        record::put(&mut context.mount_view(), &format!("{KEYS}{name}"), key);
     }
     Ok(Some(key))
 }
 
-/// Returns the public keys of all named keys.
-pub(super) async fn public_keys(context: &mut EndpointContext<'_>) -> Result<Vec<Value>> {
-    let mut all = Vec::new();
-    for name in context.mount_view().list(KEYS, "", KEYS_MAX).await? {
-        if let Some(key) = find_key(context, &name).await? {
-            all.extend(key.public_jwks(context.now).cloned());
+async fn find_cached_key(core: &Core, context: &mut EndpointContext<'_>, name: &str) -> Result<Option<Arc<NamedKey>>> {
+    let memory = core.mounts.open_cache(context.unsealed, &context.authorized.mount).await?;
+    record_cache::get(&mut context.mount_view(), &memory, &format!("{KEYS}{name}"), record::decode::<NamedKey>).await
+}
+
+pub(super) async fn key_names(context: &mut EndpointContext<'_>) -> Result<Vec<String>> {
+    context.mount_view().list(KEYS, "", KEYS_MAX).await
+}
+
+/// Returns the public key with this id as a JWK.
+pub(super) async fn find_public_key(core: &Core, context: &mut EndpointContext<'_>, id: &str) -> Result<Option<Value>> {
+    for name in key_names(context).await? {
+        let key = find_cached_key(core, context, &name).await?.unwrap_or_default();
+        if let Some(public) = key.public_jwks(context.now).find(|public| public["kid"] == id) {
+            return Ok(Some(public.clone()));
         }
     }
-    Ok(all)
+    Ok(None)
+}
+
+/// Returns the public keys of these named keys as a JWK set.
+pub(super) async fn key_set_response(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    names: Vec<String>,
+) -> Result<Response> {
+    let mut found = Vec::new();
+    for name in names {
+        found.extend(find_cached_key(core, context, &name).await?);
+    }
+    let keys: Vec<&Value> = found.iter().flat_map(|key| key.public_jwks(context.now)).collect();
+    Ok(response_without_envelope(BTreeMap::from([("keys", keys)])))
 }
 
 pub(super) async fn read_key(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

@@ -17,7 +17,7 @@ use serde_json::json;
 
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
-use crate::api::identity::oidc::keys::{find_key, public_keys};
+use crate::api::identity::oidc::keys::find_key;
 use crate::api::identity::optional_text;
 use crate::request::oidc_references;
 use holdfast_backend::logical::{Error, Operation, Response, Result};
@@ -133,8 +133,9 @@ pub(crate) async fn read_discovery(core: &Core, context: &mut EndpointContext<'_
     })))
 }
 
-pub(crate) async fn list_public_keys(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    Ok(response_without_envelope(json!({ "keys": public_keys(context).await? })))
+pub(crate) async fn list_public_keys(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let names = keys::key_names(context).await?;
+    keys::key_set_response(core, context, names).await
 }
 
 pub(crate) async fn list_names(_: &Core, context: &mut EndpointContext<'_>, folder: &str) -> Result<Response> {

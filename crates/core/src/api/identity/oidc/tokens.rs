@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
-use crate::api::identity::oidc::keys::{NamedKey, load_signing_key, public_keys};
+use crate::api::identity::oidc::keys::{NamedKey, find_public_key, load_signing_key};
 use crate::api::identity::oidc::{FOREIGN_ENTITY, find_role, issuer_url, template};
 use crate::api::identity::optional_text;
 use holdfast_backend::jws::{self, JwsHeader};
@@ -69,12 +69,12 @@ pub(super) async fn introspect(core: &Core, context: &mut EndpointContext<'_>) -
 /// Returns the claims of a token; `None` if it was not signed with a key of this server. The token may have
 /// expired.
 pub(super) async fn verified_claims(
+    core: &Core,
     context: &mut EndpointContext<'_>,
     token: &str,
 ) -> Result<Option<Map<String, Value>>> {
     let Some(wanted) = JwsHeader::from_token(token).and_then(|head| head.key_id) else { return Ok(None) };
-    let keys = public_keys(context).await?;
-    Ok(keys.into_iter().find(|key| key["kid"] == wanted.as_str()).and_then(|key| {
+    Ok(find_public_key(core, context, &wanted).await?.and_then(|key| {
         // The algorithm comes from the key. The one in the token's header cannot be trusted.
         let algorithm = key["alg"].as_str()?.to_string();
         let key: Jwk = serde_json::from_value(key).ok()?;
@@ -94,7 +94,7 @@ async fn check_token_active(
     if JwsHeader::from_token(token).is_none() {
         return Ok(Err("error parsing token"));
     }
-    let Some(claims) = verified_claims(context, token).await? else {
+    let Some(claims) = verified_claims(core, context, token).await? else {
         return Ok(Err("unable to validate the token signature"));
     };
     let text = |name: &str| claims.get(name).and_then(Value::as_str).unwrap_or_default();

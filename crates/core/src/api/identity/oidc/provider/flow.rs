@@ -361,8 +361,9 @@ async fn claims_for_token(core: &Core, context: &mut EndpointContext<'_>) -> Flo
     let provider = require_provider(context).await?;
     let request = context.request;
     let token = request.token.as_ref().map(Secret::danger_expose_text).unwrap_or_default();
-    let said =
-        verified_claims(context, token).await?.ok_or_else(|| invalid_access_token("this is not an access token"))?;
+    let said = verified_claims(core, context, token)
+        .await?
+        .ok_or_else(|| invalid_access_token("this is not an access token"))?;
     let text = |name: &str| said.get(name).and_then(Value::as_str).unwrap_or_default();
     let issuer = provider_issuer(core, context, context.param(), &provider);
     if text("iss") != issuer || text("aud") != format!("{issuer}/userinfo") {

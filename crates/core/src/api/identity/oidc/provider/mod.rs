@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
-use crate::api::identity::oidc::keys::{find_key, load_key_or_default};
+use crate::api::identity::oidc::keys::{key_set_response, load_key_or_default};
 use crate::api::identity::oidc::{
     DAY, delete_indexed, list_in_read_set, parse_issuer, select_users, template, url_path, write_indexed,
 };
@@ -405,7 +405,7 @@ pub(super) async fn read_provider_discovery(core: &Core, context: &mut EndpointC
 }
 
 /// Returns the public keys of all clients that may use the provider.
-pub(super) async fn read_provider_keys(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+pub(super) async fn read_provider_keys(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let provider = find_provider(context, context.param()).await?.ok_or(Error::Absent)?;
     let mut names = BTreeSet::new();
     if provider.allows("*") {
@@ -416,13 +416,7 @@ pub(super) async fn read_provider_keys(_: &Core, context: &mut EndpointContext<'
             names.extend(client_by_id(context, id).await?.map(|client| client.key));
         }
     }
-    let mut keys: Vec<Value> = Vec::new();
-    for name in names {
-        if let Some(key) = find_key(context, &name).await? {
-            keys.extend(key.public_jwks(context.now).cloned());
-        }
-    }
-    Ok(response_without_envelope(json!({ "keys": keys })))
+    key_set_response(core, context, names.into_iter().collect()).await
 }
 
 /// Returns whether an assignment of the client includes the user.
