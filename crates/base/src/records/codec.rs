@@ -95,16 +95,28 @@ pub fn decode_at<T: Record>(path: &str, bytes: &[u8]) -> Result<T, UnreadableRec
     decode_any_format(bytes).map_err(|why| UnreadableRecord { name: T::NAME, key: format!("{path:?}"), why })
 }
 
-fn decode_any_format<T: Record>(bytes: &[u8]) -> Result<T, UnreadableReason> {
-    let (&format, rest) = bytes.split_first().ok_or(UnreadableReason::Malformed)?;
-    if format > newest_format::<T>() {
-        return Err(UnreadableReason::Newer { format, newest: newest_format::<T>() });
+/// Like [`decode_at`], but decodes only the first fields of `T`, which `S` repeats. All formats of `T` must have them.
+///
+/// # Errors
+/// Like [`decode`].
+pub fn decode_start_at<T: Record, S: DeserializeOwned>(path: &str, bytes: &[u8]) -> Result<S, UnreadableRecord> {
+    let start = split_format::<T>(bytes)
+        .and_then(|(_, rest)| postcard::from_bytes(rest).map_err(|_| UnreadableReason::Malformed));
+    start.map_err(|why| UnreadableRecord { name: T::NAME, key: format!("{path:?}"), why })
+}
+
+fn split_format<T: Record>(bytes: &[u8]) -> Result<(u8, &[u8]), UnreadableReason> {
+    let newest = newest_format::<T>();
+    match bytes.split_first() {
+        None | Some((0, _)) => Err(UnreadableReason::Malformed),
+        Some((&format, _)) if format > newest => Err(UnreadableReason::Newer { format, newest }),
+        Some((&format, rest)) => Ok((format, rest)),
     }
-    let found = match format {
-        0 => None,
-        _ if format < newest_format::<T>() => T::older(format, rest),
-        _ => decode_exact(rest),
-    };
+}
+
+fn decode_any_format<T: Record>(bytes: &[u8]) -> Result<T, UnreadableReason> {
+    let (format, rest) = split_format::<T>(bytes)?;
+    let found = if format < newest_format::<T>() { T::older(format, rest) } else { decode_exact(rest) };
     found.ok_or(UnreadableReason::Malformed)
 }
 

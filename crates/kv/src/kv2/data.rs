@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::authors::Author;
-use super::record::{self, Config, Metadata, Version};
+use super::record::{self, Config, Metadata, MetadataStart, Version};
 use super::strip_trailing_slash;
 use super::subkeys::without_values;
 use holdfast_backend::logical::options::is_option;
@@ -128,7 +128,7 @@ async fn load_latest(txn: &mut dyn MountTxn, path: &str, metadata: &Metadata, no
 
 /// The version that a read asks for.
 struct StoredVersion {
-    metadata: Metadata,
+    metadata: MetadataStart,
     number: u64,
     version: Version,
     /// The encoded data; `None` if it is deleted.
@@ -138,14 +138,14 @@ struct StoredVersion {
 impl StoredVersion {
     async fn load(call: Call<'_>, path: &str) -> Result<StoredVersion> {
         let asked = call.request.integer("version")?;
-        let mut metadata = Metadata::load(call.txn, path).await?.ok_or(Error::Absent)?;
+        let metadata = MetadataStart::load(call.txn, path).await?.ok_or(Error::Absent)?;
         let number = match asked {
             Some(number @ 1..) => number.unsigned_abs(),
             _ => metadata.current,
         };
         plant!("reads-version-before" if asked < Some(1), let number = number.saturating_sub(1).max(1));
-        let version = metadata.versions.remove(&number).ok_or(Error::Absent)?;
-        let record = match version.is_readable(metadata.time(call.now)) {
+        let (version, is_readable) = metadata.version(number, call.now).ok_or(Error::Absent)?;
+        let record = match is_readable {
             true => Some(record::load_encoded_data(call.txn, path, number).await?),
             false => None,
         };
@@ -159,7 +159,7 @@ impl StoredVersion {
 
     /// Returns an answer with the version's metadata, and with `data` in the field `name`.
     fn response(&self, name: &str, data: Value) -> Response {
-        let metadata = self.metadata.version_json(self.number, &self.version);
+        let metadata = json!(self.version.with_metadata(self.number, &self.metadata.custom));
         // The macro `json!` would copy the secret again.
         let shown = [(name.to_string(), data), ("metadata".to_string(), metadata)];
         Response { data: Some(Map::from_iter(shown)), absent: self.record.is_none(), ..Response::default() }
@@ -171,7 +171,7 @@ impl StoredVersion {
         text.extend_from_slice(br#"{"data":"#);
         text.extend_from_slice(data.as_bytes());
         text.extend_from_slice(br#","metadata":"#);
-        envelope::write_json(&mut text, &self.metadata.version_metadata(self.number, &self.version));
+        envelope::write_json(&mut text, &self.version.with_metadata(self.number, &self.metadata.custom));
         text.push(b'}');
         data_text::response(text)
     }
@@ -195,7 +195,7 @@ fn add_version(
     let response = match call.txn.accepts_data_text() {
         true => {
             let mut text = Vec::with_capacity(METADATA_TEXT_BYTES);
-            envelope::write_json(&mut text, &metadata.version_metadata(number, &version));
+            envelope::write_json(&mut text, &version.with_metadata(number, &metadata.custom));
             data_text::response(text)
         }
         false => Response::data(metadata.version_json(number, &version)),

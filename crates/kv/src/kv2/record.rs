@@ -46,6 +46,18 @@ pub(super) struct Metadata {
     pub authors: Authors,
 }
 
+/// The first fields of [`Metadata`], which are enough to read a version. It builds no tree of versions, and skips the authors.
+#[derive(Deserialize)]
+pub(super) struct MetadataStart {
+    _created: UnixTime,
+    updated: UnixTime,
+    pub current: u64,
+    _oldest: u64,
+    versions: Vec<(u64, Version)>,
+    _settings: (u32, bool, i64),
+    pub custom: BTreeMap<String, String>,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Version {
     pub created: UnixTime,
@@ -164,21 +176,25 @@ impl Metadata {
 
     /// Returns the metadata of a version as JSON.
     pub fn version_json(&self, number: u64, version: &Version) -> Value {
-        json!(self.version_metadata(number, version))
-    }
-
-    pub(super) fn version_metadata(&self, number: u64, version: &Version) -> VersionMetadata<'_> {
-        VersionMetadata {
-            created_time: version.created.rfc3339(),
-            custom_metadata: (!self.custom.is_empty()).then_some(&self.custom),
-            deletion_time: version.deleted.map(UnixTime::rfc3339).unwrap_or_default(),
-            destroyed: version.destroyed,
-            version: number,
-        }
+        json!(version.with_metadata(number, &self.custom))
     }
 
     fn custom_json(&self) -> Value {
         if self.custom.is_empty() { Value::Null } else { json!(self.custom) }
+    }
+}
+
+impl MetadataStart {
+    pub async fn load(txn: &mut dyn MountTxn, path: &str) -> Result<Option<MetadataStart>> {
+        let key = metadata_key(path);
+        let Some(bytes) = txn.get(&key).await? else { return Ok(None) };
+        Ok(Some(codec::decode_start_at::<Metadata, _>(&key, &bytes)?))
+    }
+
+    /// Returns a version, and whether it is readable at [`Metadata::time`].
+    pub fn version(&self, number: u64, now: UnixTime) -> Option<(Version, bool)> {
+        let (_, version) = self.versions.iter().rfind(|(own, _)| *own == number)?;
+        Some((version.clone(), version.is_readable(now.max(self.updated))))
     }
 }
 
@@ -193,6 +209,16 @@ pub(super) struct VersionMetadata<'a> {
 }
 
 impl Version {
+    pub fn with_metadata<'a>(&self, number: u64, custom: &'a BTreeMap<String, String>) -> VersionMetadata<'a> {
+        VersionMetadata {
+            created_time: self.created.rfc3339(),
+            custom_metadata: (!custom.is_empty()).then_some(custom),
+            deletion_time: self.deleted.map(UnixTime::rfc3339).unwrap_or_default(),
+            destroyed: self.destroyed,
+            version: number,
+        }
+    }
+
     /// Returns whether the data can be read: it is neither deleted nor destroyed.
     pub fn is_readable(&self, now: UnixTime) -> bool {
         !self.destroyed && !self.is_deleted(now)
@@ -321,6 +347,9 @@ mod tests {
             &metadata,
             "018080d0e2c6bfce972f8080d0e2c6bfce972f020102018080d0e2c6bfce972f018080d0e2c6bfce972f00028080d0e2c6bfce972f000105007801016b01760701",
         );
+        let start: MetadataStart = codec::decode_start_at::<Metadata, _>("", &codec::encode(&metadata)).unwrap();
+        assert_eq!((start.current, start.updated, &start.custom), (2, now, &metadata.custom));
+        assert!(start.version(2, now).is_some_and(|(version, is_readable)| version.destroyed && !is_readable));
         let [actor, operation, entity_id, client_id] = ["a", "o", "e", "c"].map(String::from);
         let author = crate::kv2::authors::Author { actor, operation, entity_id, client_id };
         let mut metadata = Metadata::new(now);
