@@ -67,6 +67,11 @@ pub fn members_prefix(group: &str) -> Bytes {
     member_key(group, "")
 }
 
+/// Returns the key after those of all direct members. The keys of the other members begin with it.
+pub fn members_end() -> Bytes {
+    schema::key(Kind::GroupMember, b"~")
+}
+
 /// The index of temporary members is sorted by their ends, so that a reader skips those that have ended.
 fn temporary_key(group: &str, expires: UnixTime, entity: &str) -> Bytes {
     schema::key(Kind::GroupMember, format!("~temporary/{group}/{:020}/{entity}", expires.0.max(0)).as_bytes())

@@ -44,8 +44,7 @@ impl MemberCounter {
         let start = store::members_prefix(group);
         let end = Bytes::from(schema::prefix_end(&start));
         let is_covered = |range: &Range<Bytes>| range.start <= start && end <= range.end;
-        // The keys of temporary members begin with `~`.
-        let (last, page) = (schema::key(schema::Kind::GroupMember, b"~"), core.runtime.limits.scan_page);
+        let (last, page) = (store::members_end(), core.runtime.limits.scan_page);
         if !is_covered(&self.range)
             && end <= last
             && !pending_members::exist(&mut core.state.begin_in(context.unsealed, context.namespace())).await?
