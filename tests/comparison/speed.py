@@ -89,8 +89,18 @@ def time_case(case: Case, runner: Runner, name: str) -> Iterator[tuple[str, floa
     for step in steps + parse_steps(case.sample.cleanup):
         answer = runner.send(step, scope)
         if answer and 200 <= answer[0] < 300 and not step.at_vault and step.method != "AWAIT":
-            path = case.row.path if step.path == case.path else step.path
-            yield f"{step.method} {path} {case.sample.variant if step.label == 'write' else ''}".strip(), runner.server.last_seconds
+            path, seconds = case.row.path if step.path == case.path else step.path, runner.server.last_seconds
+            if path == "sys/remount":
+                seconds += time_move(runner.server, answer[1]["data"]["migration_id"])
+            yield f"{step.method} {path} {case.sample.variant if step.label == 'write' else ''}".strip(), seconds
+
+
+def time_move(server: Server, migration: str) -> float:
+    """The peers answer before they move the mount, so a client waits for the status."""
+    began = time.perf_counter()
+    while server.require("GET", f"sys/remount/status/{migration}")["data"]["migration_info"]["status"] == "in-progress":
+        pass
+    return time.perf_counter() - began
 
 
 def start_proxy(server: Server, login: dict[str, object], stack: ExitStack) -> Callable[[], object]:
