@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use crate::log_archive::startup::{Backup, BackupChoices, is_url};
+use crate::log_archive::startup::{Backup, BackupChoices, is_url, surrounding_folders};
 use crate::receive::describe_origin;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::schema::{self, Kind};
@@ -22,7 +22,7 @@ use holdfast_raft::command::{Batch, CommandBody, Write};
 /// and has not received or applied its data yet.
 const MARKER_FILE: &str = "restoring";
 
-/// By this file, an operator declares the silent `retry_join` targets lost.
+/// By this file, an operator declares the silent `retry_join` targets lost, and confirms a flag that was used before.
 const PERMIT_FILE: &str = "restore-alone";
 
 /// Has the argument with which this node has joined a cluster. It may name another backup than that of the founder.
@@ -38,6 +38,9 @@ pub enum StartupOutcome {
 
 /// Maximum wait for the version of the new cluster.
 const VERSION_WAIT: Duration = Duration::from_secs(30);
+
+/// Maximum time for the search for later backups. A folder that cannot be listed must not prevent a restore.
+const SEARCH_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Time between two checks of the log or the version.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -163,6 +166,10 @@ async fn find_offer(core: &Core, argument: &Path) -> (Offer, Result<Backup>) {
         }
         let backup = choices.into_only(core.runtime.clock.now())?;
         let origin = backup.origin().await?;
+        // The other nodes may not see the later backups, and must not restore either.
+        Box::pin(require_unused(core, argument, &backup.identifier(&origin)))
+            .await
+            .inspect_err(|_| without_backup = Offer::Unclear)?;
         Ok::<_, Error>((Offer::Backup(origin.cluster_id.clone(), backup.last_position(&origin)), Ok(backup)))
     };
     let found = found.await;
@@ -170,6 +177,31 @@ async fn find_offer(core: &Core, argument: &Path) -> (Offer, Result<Backup>) {
         tracing::warn!(%error, "-restore: this node has no backup to restore");
         (without_backup, Err(error))
     })
+}
+
+/// Refuses a flag that is left from an earlier restore. An empty node remembers nothing, but the backups of the cluster that
+/// the flag has founded name it.
+async fn require_unused(core: &Core, argument: &Path, identifier: &str) -> Result<()> {
+    let permit = core.raft.data_dir().join(PERMIT_FILE);
+    if core.runtime.is_rehearsal() || core.raft.disk().read(&permit).await.is_ok() {
+        return Ok(());
+    }
+    let source = Some((argument.to_string_lossy().into_owned(), identifier.to_string()));
+    for folder in surrounding_folders(argument) {
+        let latest = format!("{folder}@latest");
+        let search = async { Ok::<_, Error>(find_backups(core, Path::new(&latest)).await?.origins().await) };
+        let Ok(Ok(origins)) = tokio::time::timeout(SEARCH_DEADLINE, search).await else { continue };
+        if let Some(used) = origins.iter().flat_map(|origin| origin.history().entries).find(|it| it.source == source) {
+            return Err(Error::invalid(format!(
+                "nothing was restored: this flag has already restored this backup at {}, and that cluster has stored \
+                 newer backups. Use -restore={latest} to find them. To restore the old backup again, create the file {} \
+                 and start this node first",
+                used.time.rfc3339(),
+                permit.display()
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses to join a cluster that has nothing to do with the backup. Without a readable backup the node joins, because the

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use super::copies::{move_data_aside, remove_targets, restore_at_start, save_snapshot};
+use super::copies::{declare_targets_lost, move_data_aside, remove_targets, restore_at_start, save_snapshot};
 use super::log_archive::{open_restored, post, status};
 use super::relatives::{give_access, spawn_with_restore};
 use crate::support::bucket::MockBucket;
@@ -104,6 +104,24 @@ fn a_clone_keeps_the_snapshots_of_its_original_and_latest_asks() {
     std::fs::remove_dir_all(folder.join("archive")).expect("an archive");
     let [original, clone] = [original, clone].map(|path| format!("-restore={} ", path.display()));
     assert_refused(&mut cluster, &format!("{}@latest", folder.display()), &["may be a clone", &original, &clone]);
+}
+
+#[test]
+fn a_forgotten_flag_does_not_restore_its_backup_again() {
+    let (mut cluster, folder) = start_with_schedule("0");
+    let old = write_and_stop(&mut cluster, &folder, "old", 1);
+    let restore = |cluster: &mut Cluster| {
+        restore_at_start(&mut cluster.nodes[0], &old);
+        cluster.unseal_all();
+        assert_eq!(poll_until("a read", 30, || cluster.read(0, "app")), "old");
+    };
+    move_data_aside(&mut cluster.nodes[0]);
+    restore(&mut cluster);
+    write_and_stop(&mut cluster, &folder, "newer", 1);
+    let advice = format!("-restore={}@latest", folder.display());
+    assert_refused(&mut cluster, &old.display().to_string(), &["has already restored this backup", &advice]);
+    declare_targets_lost(&cluster.nodes[0]);
+    restore(&mut cluster);
 }
 
 #[test]

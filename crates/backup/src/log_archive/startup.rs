@@ -73,6 +73,16 @@ pub(crate) fn is_url(argument: &Path) -> bool {
     argument.to_string_lossy().split_once("://").is_some_and(|(scheme, _)| SCHEMES.contains(&&*scheme.to_lowercase()))
 }
 
+/// Returns the folders of schedules that may contain the backup of an argument.
+pub(crate) fn surrounding_folders(argument: &Path) -> BTreeSet<String> {
+    let text = argument.to_string_lossy();
+    // The name of a snapshot may contain `@` too.
+    let with_time = text.rsplit_once('@').filter(|(_, time)| RestoreTarget::parse(time).is_ok());
+    let own = with_time.or(text.rsplit_once('/')).map_or(".", |(folder, _)| folder);
+    let above_archive = text.rsplit_once("/archive/").map(|(folder, _)| folder);
+    above_archive.into_iter().chain([own]).map(String::from).collect()
+}
+
 impl BackupChoices {
     /// # Errors
     /// If the folder cannot be listed, or the time is missing or malformed.
