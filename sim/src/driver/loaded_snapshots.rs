@@ -40,7 +40,7 @@ pub(super) struct Accident {
     /// The secrets of each mount in the snapshot.
     saved: Secrets,
     live: Secrets,
-    /// A token whose policy allowed everything in the snapshot. Today it allows reads and updates of `k0`.
+    /// A token whose policy allowed everything in the snapshot. Today it may update `k0`, and recover only `k2`.
     reader: String,
 }
 
@@ -89,7 +89,10 @@ impl Driver {
                 live.insert(key, value);
             }
         }
-        let rule = format!(r#"path "{name}/data/k0" {{ capabilities = ["read", "create", "update"] }}"#);
+        let rule = format!(
+            r#"path "{name}/data/k0" {{ capabilities = ["read", "create", "update"] }}
+               path "{name}/data/k2" {{ capabilities = ["read", "recover"] }}"#
+        );
         self.call_successfully(&token, Method::POST, &policy, json!({ "policy": rule })).await?;
         self.call_successfully(&token, Method::DELETE, &format!("sys/mounts/{lost_mount}"), Value::Null).await?;
         self.revoke_token(&token).await?;
@@ -158,7 +161,7 @@ impl Driver {
             let answer = self.call_with_snapshot(accident, root, Method::GET, &path).await?;
             require(has_names(&answer, &accident.saved), READS, &path, &answer)?;
         }
-        for (key, status) in [("k0", 200), ("k1", 403)] {
+        for (key, status) in [("k0", 403), ("k1", 403), ("k2", 200)] {
             let answer =
                 self.call_with_snapshot(accident, &reader, Method::GET, &format!("{name}/data/{key}?")).await?;
             require(answer.status == status, READS, &format!("a read of {key} under today's policy"), &answer)?;

@@ -21,7 +21,7 @@ pub(crate) struct Recover {
     /// Recover from this time (RFC 3339) or snapshot file. PATH is then as for "kv get".
     #[arg(long, value_name = "time|file")]
     at: Option<String>,
-    /// With -at: also replace secrets that exist.
+    /// Also replace secrets and policies that exist.
     #[arg(long)]
     overwrite: bool,
     /// Instead of -at: the id of the loaded snapshot.
@@ -189,7 +189,7 @@ impl Recover {
                     Ok(answer) => report.add(path, &answer.secret().unwrap_or_default()),
                     Err(error) if is_absent(&error) => report.deleted += 1,
                     Err(error) if error.status() == Some(403) => report.errors.push(format!(
-                        "{path}: permission denied: it needs the capability recover, and read on its source"
+                        "{path}: permission denied: it needs recover, and read and recover on its source"
                     )),
                     Err(error) => {
                         report.errors.push(format!("Stopped at {path}; you can repeat the command: {error}"));
@@ -206,9 +206,7 @@ impl Recover {
     fn prepare(&self, client: &Client, source: &str, path: &str) -> (Client, ApiRequest) {
         let method = http::Method::from_bytes(b"RECOVER").expect("a valid name of a method");
         let mut request = ApiRequest::new(method, path).query(RECOVER_PARAMETER, &self.snapshot_id);
-        if self.at.is_some() {
-            request = request.query(OVERWRITE, self.overwrite.to_string());
-        }
+        request = request.query(OVERWRITE, self.overwrite.to_string());
         // With -at, the flag may be meant for the load.
         let force = self.force && (self.at.is_none() || path.starts_with("sys/mounts/"));
         for (name, is_set) in [("dry_run", self.dry_run), ("force", force)] {

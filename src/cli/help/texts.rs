@@ -50,7 +50,7 @@ const DATA: &[CommandHelp] = &[
             ("Recover it under another name", "recover -at=backup.snap -from=secret/app secret/app-old"),
             ("See what differs in a folder", "recover -at=2026-03-01T10:15:00Z -recursive -dry-run secret/team"),
             ("Recover a deleted mount", "recover -at=2026-03-01T10:15:00Z sys/mounts/payments"),
-            ("Replace a policy, from the loaded snapshot", "recover -snapshot-id=ID sys/policies/acl/app"),
+            ("Replace a policy, from the loaded snapshot", "recover -snapshot-id=ID -overwrite sys/policies/acl/app"),
         ],
     ),
     help_entry(

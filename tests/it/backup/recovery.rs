@@ -70,8 +70,9 @@ fn a_folder_comes_back_and_is_audited() {
     assert!(["team/changed", "team/later", "other"].iter().all(|key| cluster.put(0, key, "new")));
     run(&cluster, 0, "kv metadata delete secret/team/a/größe");
     for (flags, summary) in [
-        ("-dry-run secret/data/team", "Would recover 2; 1 unchanged; 1 deleted"),
-        ("secret/data/team", "Recovered 2; 1 unchanged"),
+        ("-dry-run -overwrite secret/data/team", "Would recover 2; 1 unchanged; 1 deleted"),
+        ("secret/data/team", "Kept: secret/data/team/changed"),
+        ("-overwrite secret/data/team", "Recovered 1; 2 unchanged"),
         ("secret/data/team", "Recovered 0; 3 unchanged"),
         ("-from=secret/data/team secret/data/copy", "Recovered 3; 0 unchanged"),
     ] {

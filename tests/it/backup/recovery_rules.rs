@@ -102,7 +102,7 @@ async fn live_policies_decide() {
         path "*" { capabilities = ["read", "list", "scan", "create", "update"] }
         path "kv/b" { capabilities = ["recover"] }
         path "kv/copy" { capabilities = ["recover"] }
-        path "kv/team/*" { capabilities = ["read", "list", "scan"] denied_parameters { read_snapshot_id = [] } }
+        path "kv/team/*" { capabilities = ["read", "list", "scan", "recover"] denied_parameters { read_snapshot_id = [] } }
         path "sys/policies/acl/copy" { capabilities = ["recover"] }
         path "sys/policies/acl/p" { capabilities = ["deny"] }
         path "sys/mounts/kv" { capabilities = ["read", "recover"] }
@@ -132,8 +132,22 @@ async fn live_policies_decide() {
     assert_refused(upload(&node, &token, Vec::new()).await, "permission denied");
     assert_refused(loaded.recover_as(&token, "kv/b", "kv/b", json!({ "v": "own" })).await, "takes only dry_run");
     assert_eq!(loaded.recover_as(&token, "kv/b", "kv/b", json!({})).await.unwrap()["changed"], false);
-    assert_eq!(loaded.recover_as(&token, "kv/a", "kv/copy", json!({})).await.unwrap()["changed"], true);
-    assert_eq!(live(&node, "kv/copy").await.unwrap()["v"], "a");
+}
+
+#[tokio::test]
+async fn a_reader_without_recover_gets_no_deleted_secret() {
+    let node = start().await;
+    let rules = r#"
+        path "kv/*" { capabilities = ["read"] }
+        path "kv/b" { capabilities = ["read", "recover"] }
+        path "kv/copy" { capabilities = ["read", "recover"] }"#;
+    let (token, loaded) = (node.token_with_policy("p", rules).await, Loaded::now(&node).await);
+    delete(&node, "kv/a").await;
+    assert_refused(loaded.read(Read, "kv/a", &token).await, "permission denied");
+    assert_refused(loaded.recover_as(&token, "kv/a", "kv/copy", json!({})).await, "permission denied");
+    assert_eq!(loaded.read(Read, "kv/b", &token).await.unwrap()["v"], "b");
+    assert_eq!(loaded.recover_as(&token, "kv/b", "kv/copy", json!({})).await.unwrap()["changed"], true);
+    assert_eq!(live(&node, "kv/copy").await.unwrap()["v"], "b");
 }
 
 #[tokio::test]

@@ -80,6 +80,16 @@ pub struct AclRequest<'a> {
     pub wrap_ttl: Option<Duration>,
 }
 
+impl AclRequest<'_> {
+    /// Returns whether this is a read in a loaded snapshot that also needs `recover`, because the secret may have been
+    /// destroyed since. A cubbyhole has only the caller's own secrets.
+    pub(super) fn reads_past_secret(&self) -> bool {
+        self.operation == Operation::Read
+            && read_parameter(self.data).is_some()
+            && !["sys/", "cubbyhole/"].iter().any(|mount| self.path.starts_with(mount))
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
     /// True if the request is allowed, including `sudo` for a root-protected path.
@@ -352,8 +362,11 @@ impl Acl {
     /// Checks a request. Help is allowed for everyone.
     pub fn check(&self, ask: &AclRequest<'_>) -> Verdict {
         let verdict = self.check_fields(ask, &[]);
-        let is_denied_above =
-            || find_ancestor_denial(self, ask.operation, ask.path, &[], root_paths::sudo_required(ask.path)).is_some();
+        let permits = |limits: &Parameters| limits.permit_once_approved(ask.operation, ask.data, ask.wrap_ttl, &[]);
+        let is_denied_above = || {
+            find_ancestor_denial(self, ask.operation, ask.path, &[], root_paths::sudo_required(ask.path), &permits)
+                .is_some()
+        };
         Verdict { allowed: verdict.allowed && !is_denied_above(), ..verdict }
     }
 
@@ -378,6 +391,7 @@ impl Acl {
         };
         let sudo = rule.capabilities.has(Capability::Sudo);
         let allowed = rule.capabilities.has(needed)
+            && (!ask.reads_past_secret() || rule.capabilities.has(Capability::Recover))
             && (sudo || !root_paths::sudo_required(ask.path))
             && rule.parameters.as_ref().is_none_or(|demands| {
                 demands.permit_fields(ask.operation, ask.data, ask.wrap_ttl, fields)

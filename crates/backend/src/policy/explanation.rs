@@ -96,7 +96,7 @@ impl Explanation {
             Reason::MissingParameter(name) => format!("The rule {rule:?} requires the parameter {name:?}."),
             Reason::Approval(factors) => {
                 let factors = Vec::from_iter(factors.iter().map(|(name, number)| format!("{number} for {name:?}")));
-                format!("The rule {rule:?} demands approvals: {}.", factors.join(", "))
+                format!("The rule {rule:?} allows the request after approvals: {}.", factors.join(", "))
             }
         }
     }
@@ -160,7 +160,10 @@ impl Acl {
                 return plain(if is_per_object { Reason::PerObject } else { Reason::NoRule }, None);
             };
             let needs_sudo = terms.access == AccessRule::Sudo || root_paths::sudo_required(path);
-            let missing = missing_capability(rule.capabilities, needed, needs_sudo);
+            let missing = missing_capability(rule.capabilities, needed, needs_sudo).or_else(|| {
+                missing_capability(rule.capabilities, Capability::Recover, false)
+                    .filter(|_| request.reads_past_secret())
+            });
             if let Some(reason) = missing.filter(|reason| !is_per_object || *reason == Reason::Denied) {
                 return plain(reason, Some(rule));
             }
@@ -186,6 +189,11 @@ impl Acl {
         };
         let second = terms.second_path(&path, request.operation).filter(|_| !is_per_object).map(explain_path);
         let own = second.filter(|second| strictness(second) > strictness(&first)).unwrap_or(first);
+        let inherited = self.secret_factors(request, terms.kv2_mount_bytes);
+        if own.reason == Reason::Granted && !inherited.is_empty() {
+            let factors = inherited.into_iter().map(|factor| (factor.name, factor.approvals)).collect();
+            return Explanation { reason: Reason::Approval(factors), is_conditional: true, ..own };
+        }
         match self.ceiling() {
             Some(ceiling) if !verdict.allowed && matches!(own.reason, Reason::Granted | Reason::PerObject) => {
                 ceiling.explain_verdict(verdict, Some(needed), request, terms, fields, aliases)

@@ -447,7 +447,7 @@ pub(crate) fn merge_names(one: &[String], other: &[String]) -> Vec<String> {
 }
 
 pub(crate) fn mount_type(mount: &Mount) -> MountType<'_> {
-    MountType { kind: &mount.kind, is_versioned_kv: mount.is_versioned_kv() }
+    MountType { path: &mount.path, kind: &mount.kind, is_versioned_kv: mount.is_versioned_kv() }
 }
 
 pub(crate) fn mount_aliases(mounts: &Mounts, mount: &Mount) -> MountAliases {
@@ -492,7 +492,10 @@ fn denial_error(source: &Source) -> Error {
         Source::Recovery(_) => {
             Error::Denied(vec!["a recovery needs the capability recover on its path, and for a mount also sudo".into()])
         }
-        Source::Live | Source::Snapshot(_) => Error::denied(),
+        Source::Snapshot(_) => {
+            Error::Denied(vec!["the read of a secret in a loaded snapshot also needs the capability recover".into()])
+        }
+        Source::Live => Error::denied(),
     }
 }
 
