@@ -1,14 +1,16 @@
 //! Backups in a bucket that truncates its lists, refuses deletions, or is slow.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::copies::save_snapshot;
+use super::copies::{move_data_aside, save_snapshot};
 use super::log_archive::{
-    BackgroundWriter, now, open_restored, post, read_at, release_backups, spawn_restore, start_archive, status,
-    write_and_archive,
+    BackgroundWriter, local_schedule, now, open_restored, post, read_at, release_backups, spawn_restore, start_archive,
+    status, write_and_archive,
 };
 use crate::support::bucket::MockBucket;
 use crate::support::{Cluster, ExtraConfig, Node, poll_until};
@@ -117,6 +119,57 @@ fn a_large_archive_has_the_writes_that_a_restore_on_a_standby_discards() {
     cluster.nodes.iter_mut().for_each(Node::kill);
     let mut restored = restore_timeline(&mut cluster, &bucket, &snapshot);
     assert_eq!(open_restored(&cluster, &mut restored), "discarded");
+}
+
+#[test]
+fn a_directory_has_all_writes_after_a_stop_before_its_first_listing() {
+    let mut cluster = Cluster::start_ready(3);
+    let folder = start_archive(&cluster, &local_schedule(&cluster, "1s"));
+    write_and_archive(&cluster, "first");
+    // No full list can succeed with a name that is not UTF-8.
+    let old = folder.join(OLD_TIMELINE);
+    std::fs::create_dir(&old).and_then(|()| std::fs::write(old.join(OsStr::from_bytes(b"\xff")), "")).expect("a file");
+    let leader = cluster.active_index();
+    cluster.nodes[leader].kill();
+    poll_until("a write", 30, || cluster.put((leader + 1) % 3, "app", "last").then_some(()));
+    poll_until("the listing", 30, || status(&cluster)["archive_error"].to_string().contains("UTF-8").then_some(()));
+    stop_together(&mut cluster);
+    std::fs::remove_dir_all(old).expect("a folder");
+    let mut restored = cluster.prepare_extra_node("restored", "");
+    spawn_restore(&mut restored, &folder, "latest", &["-rehearsal"]);
+    assert_eq!(open_restored(&cluster, &mut restored), "last");
+}
+
+#[test]
+fn a_clone_that_has_found_the_same_end_leaves_the_timeline() {
+    let (mut cluster, bucket) = start_with_bucket();
+    start_archive(&cluster, &bucket.schedule("1h", "1s"));
+    write_and_archive(&cluster, "shared");
+    cluster.nodes[0].terminate();
+    let (data, image) = (cluster.nodes[0].data_dir(), cluster.folder.path().join("image"));
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &image]).status().expect("cp").success());
+    let shared = bucket.state().objects.clone();
+    let snapshot = bucket.names("archive/", ".snap").remove(0);
+    let (timeline, _) = snapshot.rsplit_once('/').expect("a folder");
+    cluster.nodes[0].start();
+    cluster.unseal_all();
+    write_and_archive(&cluster, "original");
+    move_data_aside(&mut cluster.nodes[0]);
+    let segments = bucket.names(timeline, ".seg");
+
+    // The segments of the original appear after the clone has found the end, and before its first upload.
+    let of_original = std::mem::replace(&mut bucket.state().objects, shared);
+    bucket.state().forbidden_methods = vec!["PUT"];
+    std::fs::rename(image, data).expect("the image");
+    cluster.nodes[0].start();
+    cluster.unseal_all();
+    poll_until("an upload", 30, || status(&cluster)["archive_error"].to_string().contains("a segment").then_some(()));
+    bucket.state().objects = of_original;
+    bucket.state().forbidden_methods.clear();
+    poll_until("the clone's own timeline", 60, || (bucket.names("archive/", ".snap").len() > 1).then_some(()));
+    assert_eq!(bucket.names(timeline, ".seg"), segments);
+    let mut restored = restore_timeline(&mut cluster, &bucket, &snapshot);
+    assert_eq!(open_restored(&cluster, &mut restored), "original");
 }
 
 #[test]

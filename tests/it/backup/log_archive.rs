@@ -63,10 +63,10 @@ pub(super) fn status(cluster: &Cluster) -> Value {
 
 /// Ends the protection of the backups from before a lowered limit.
 pub(super) fn release_backups(cluster: &Cluster) {
-    post(cluster, &format!("{API}/adopt/log"), &json!({})).ok();
+    post(cluster, &format!("{API}/adopt/log"), &json!({ "expire_now": true })).ok();
 }
 
-fn local_schedule(cluster: &Cluster, archive_interval: &str) -> Value {
+pub(super) fn local_schedule(cluster: &Cluster, archive_interval: &str) -> Value {
     json!({
         "interval": "1h", "archive_interval": archive_interval, "storage_type": "local", "local_max_space": 0,
         "path_prefix": cluster.folder.path().join("backup"),

@@ -1,14 +1,13 @@
-//! Finds the end of an archive in a bucket with a few requests, where a full list may take minutes. Each restore point
-//! also commits the name of a recent segment. That is only a hint: the bucket decides where the timeline ends.
+//! Finds the end of an archive with a few requests, where a full list may take minutes. Each restore point
+//! also commits the name of a recent segment. That is only a hint: the folder decides where the timeline ends.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use super::folder::BackupFolder;
-use super::inventory::{FileName, SegmentName};
+use super::inventory::SegmentName;
 use crate::Backups;
-use crate::retention::object_store_error;
 use holdfast_backend::logical::Result;
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
@@ -54,8 +53,6 @@ impl EndHint {
         core: &Core,
         folder: &BackupFolder,
     ) -> Result<Option<(String, Vec<(SegmentName, u64)>)>> {
-        // A directory cannot be listed by a prefix.
-        let BackupFolder::Bucket(store, root) = folder else { return Ok(None) };
         let unsealed = core.node.require_unsealed().await?;
         let hint = EndHint::read(&mut core.state.begin_in(&unsealed, NamespaceId::ROOT)).await?;
         let Some(EndHint { timeline, after }) = hint else { return Ok(None) };
@@ -63,12 +60,9 @@ impl EndHint {
         let (mut ends, mut segments) = (BTreeSet::from([after]), Vec::new());
         for _ in 0..LISTS_MAX {
             let Some(after) = ends.pop_first() else { break };
-            let prefix = format!("{root}{}", SegmentName::path_prefix(&timeline, after));
-            for (name, size) in store.list(&prefix).await.map_err(object_store_error)? {
-                if let Some((_, FileName::Segment(segment))) = name.strip_prefix(root).and_then(FileName::parse) {
-                    ends.insert(segment.last);
-                    segments.push((segment, size));
-                }
+            for (segment, size) in folder.list_segments_after(&timeline, after).await? {
+                ends.insert(segment.last);
+                segments.push((segment, size));
             }
         }
         Ok((ends.is_empty() && !segments.is_empty()).then_some((timeline, segments)))

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 
-use super::inventory::{Inventory, is_timeline};
+use super::inventory::{FileName, Inventory, SegmentName, is_timeline};
 use crate::backup_path::BackupPath;
 use crate::records::Schedule;
 use crate::retention::object_store_error;
@@ -104,7 +104,7 @@ impl BackupFolder {
             BackupFolder::Directory(disk, root) => {
                 let mut waiting = std::collections::VecDeque::from([String::new()]);
                 while let Some(directory) = waiting.pop_front() {
-                    for entry in self.list_directory(disk, root, &directory).await? {
+                    for entry in self.list_directory(disk, root, &directory, "").await? {
                         let path =
                             if directory.is_empty() { entry.name } else { format!("{directory}/{}", entry.name) };
                         add(&path, entry.len, false)?;
@@ -134,10 +134,34 @@ impl BackupFolder {
         }
     }
 
-    /// Returns no entries only if the directory is empty, or does not exist.
-    async fn list_directory(&self, disk: &Disk, root: &Path, path: &str) -> Result<Vec<DirEntry>> {
+    /// Returns the segments of a timeline that begin after this index, with their sizes.
+    pub(super) async fn list_segments_after(&self, timeline: &str, after: u64) -> Result<Vec<(SegmentName, u64)>> {
+        let prefix = SegmentName::name_prefix(after);
+        let files: Vec<(String, u64)> = match self {
+            BackupFolder::Directory(disk, root) => {
+                let entries = self.list_directory(disk, root, timeline, &prefix).await?;
+                entries.into_iter().map(|entry| (entry.name, entry.len)).collect()
+            }
+            BackupFolder::Bucket(store, root) => {
+                let folder = format!("{root}{timeline}/");
+                let objects = store.list(&format!("{folder}{prefix}")).await.map_err(object_store_error)?;
+                objects
+                    .into_iter()
+                    .filter_map(|(name, size)| Some((name.strip_prefix(&folder)?.into(), size)))
+                    .collect()
+            }
+        };
+        let segments = files.into_iter().filter_map(|(name, size)| match FileName::parse(&name)? {
+            ("", FileName::Segment(segment)) => Some((segment, size)),
+            _ => None,
+        });
+        Ok(segments.collect())
+    }
+
+    /// Returns no entries only if no name begins with `prefix`, or the directory does not exist.
+    async fn list_directory(&self, disk: &Disk, root: &Path, path: &str, prefix: &str) -> Result<Vec<DirEntry>> {
         let (directory, is_absent) = (root.join(path), |error: &io::Error| error.kind() == io::ErrorKind::NotFound);
-        let error = match disk.list(&directory).await {
+        let error = match disk.list_by_prefix(&directory, prefix).await {
             Ok(entries) => return Ok(entries),
             Err(error) => error,
         };

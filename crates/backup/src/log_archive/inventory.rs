@@ -107,9 +107,9 @@ impl RestoreTarget {
 }
 
 impl SegmentName {
-    /// Returns the start of the paths of all segments that begin after this index.
-    pub(super) fn path_prefix(timeline: &str, after: u64) -> String {
-        format!("{timeline}/{after:016}-")
+    /// Returns the start of the names of all segments that begin after this index.
+    pub(super) fn name_prefix(after: u64) -> String {
+        format!("{after:016}-")
     }
 }
 
@@ -517,7 +517,7 @@ mod tests {
     fn only_own_names_are_recognized() {
         let path = "aaaaaaaaaaaaaaaa/0000000000000001-0000000000000002-1-2.seg";
         assert_eq!(FileName::parse(path), Some((OLD, segment(1, 2))));
-        assert!(path.starts_with(&SegmentName::path_prefix(OLD, 1)));
+        assert!(path.starts_with(&format!("{OLD}/{}", SegmentName::name_prefix(1))));
         assert_eq!(FileName::parse("0000000000000003-3.snap"), Some(("", snapshot(3))));
         for other in [format!("{path}.new"), format!("{OLD}/{path}"), path.replace(OLD, "saved"), "3-3.snap".into()] {
             assert_eq!(FileName::parse(&other), None, "{other}");

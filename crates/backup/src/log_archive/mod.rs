@@ -7,7 +7,7 @@
 //! | `segment` | the file format of a part of the log |
 //! | `inventory` | the names of the files; from them, the restorable periods and the expired files |
 //! | `folder` | a directory, or a folder in a bucket |
-//! | `end_hint` | finds the last segment in a bucket without a full list |
+//! | `end_hint` | finds the last segment without a full list |
 //! | `writer` | stores segments and snapshots, and begins timelines |
 //! | `job` | runs the writer on the active node, and reports its status |
 //! | `flush` | stores the rest of the log before a restore or a stop |

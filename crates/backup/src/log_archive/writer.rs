@@ -48,6 +48,8 @@ pub(crate) struct ArchiveWriter {
     pub(crate) needs_snapshot: AtomicBool,
     /// `None` on a standby, which only continues a timeline.
     term: Option<u64>,
+    /// Time of the newest restore point at the writer's start. A clone of the disks may have the same points up to this one.
+    shared_until: Option<UnixTime>,
     /// Held during an upload. `None` until the end of the archive is found, and between two timelines.
     cursor: TaskLock<Option<LogCursor>>,
     /// Held during the first listing.
@@ -111,6 +113,7 @@ impl ArchiveWriter {
             has_failed_replay: AtomicBool::new(false),
             needs_snapshot: AtomicBool::new(false),
             term,
+            shared_until: RestorePoint::newest(core).await?.map(|point| point.time),
             cursor: TaskLock::new(None),
             first_listing: TaskLock::new(()),
             files: Mutex::default(),
@@ -181,13 +184,16 @@ impl ArchiveWriter {
         let head = core.raft.state().applied();
         while let Some(present) = cursor.clone() {
             core.raft.keep_log_for(LOG_READER, present.end.last);
-            let (segment, reason) = read_segment(core, &present, head).await?;
+            let (segment, mut reason) = read_segment(core, &present, head).await?;
             // Entries after the last point can wait: no time needs them yet.
             if reason == SegmentEnd::Full || !segment.points.is_empty() {
                 let end = segment.name;
-                self.store_segment(core, segment).await?;
-                *cursor = Some(LogCursor { timeline: present.timeline.clone(), end });
-                core.raft.keep_log_for(LOG_READER, end.last);
+                if self.store_segment(core, &present, segment).await? {
+                    *cursor = Some(LogCursor { timeline: present.timeline.clone(), end });
+                    core.raft.keep_log_for(LOG_READER, end.last);
+                } else {
+                    reason = SegmentEnd::EndOfTimeline;
+                }
             }
             match reason {
                 SegmentEnd::Full => {}
@@ -220,7 +226,7 @@ impl ArchiveWriter {
         }
         segment.points.push(RestorePoint { term, index, content: site.content, time, previous: Some(until) });
         segment.name.until = time;
-        self.store_segment(core, segment).await
+        self.store_segment(core, &present, segment).await.map(drop)
     }
 
     /// Returns the segment with the newest entry; `None` if the archive is empty.
@@ -262,14 +268,23 @@ impl ArchiveWriter {
         Ok(LogCursor { timeline, end: SegmentName { after: last, last, term, until: UnixTime(0), key: None } })
     }
 
-    async fn store_segment(&self, core: &Core, segment: Segment) -> Result<()> {
+    /// Returns false if another history has continued the timeline at `cursor`. The segment is then deleted again.
+    async fn store_segment(&self, core: &Core, cursor: &LogCursor, segment: Segment) -> Result<bool> {
         let keyring = Arc::clone(&core.node.require_unsealed().await?.keyring);
         let name = FileName::Segment(SegmentName { key: Some(keyring.active_fingerprint()), ..segment.name });
         let (timeline, after) = (segment.timeline.clone(), segment.name.after);
+        let own = segment.name;
         let (bytes, entropy) = (segment.entries.iter().map(entry_bytes).sum(), core.runtime.entropy.clone());
         let file = core.runtime.offload.compute(bytes, move || segment.encode(&keyring, &entropy)).await;
         let size = file.len() as u64;
         self.folder.put(&name.path(&timeline), file).await?;
+        if self.has_rival(core, cursor, own).await? {
+            tracing::warn!(schedule = self.name, timeline, "a clone continues this timeline, will begin another one");
+            if let Err(error) = self.folder.delete_files(std::iter::once(name.path(&timeline))).await {
+                tracing::error!(%error, "could not delete {}: delete it by hand", self.folder.url(&name.path(&timeline)));
+            }
+            return Ok(false);
+        }
         let previous = self.files.lock().last_segment_path.replace(name.path(&timeline));
         // A write also succeeds in the empty directory below a mount that is away.
         if let (Some(previous), BackupFolder::Directory(..)) = (previous, &self.folder)
@@ -282,7 +297,29 @@ impl ArchiveWriter {
             files.last_segment = Some(EndHint { timeline: timeline.clone(), after });
             files.summary.timeline = timeline;
         });
-        Ok(())
+        Ok(true)
+    }
+
+    /// Returns whether a segment after `cursor` has other entries than this node's log. Each writer first stores its `own`
+    /// segment and then asks, so at least one of two clones sees the other.
+    async fn has_rival(&self, core: &Core, cursor: &LogCursor, own: SegmentName) -> Result<bool> {
+        if self.files.lock().summary.has_begun_timeline || Some(cursor.end.until) > self.shared_until {
+            return Ok(false);
+        }
+        let position = |name: SegmentName| (name.term, name.last, name.until);
+        let mut others = self.folder.list_segments_after(&cursor.timeline, cursor.end.last).await?;
+        others.retain(|(other, _)| position(*other) != position(own));
+        for (other, _) in others {
+            // Another node may have stored entries that this one has not applied yet.
+            if other.last > core.raft.state().applied() {
+                core.state.linearize().await?;
+            }
+            let (expected, _) = read_segment(core, cursor, other.last.min(core.raft.state().applied())).await?;
+            if position(expected.name) != position(other) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Adds a snapshot to the present timeline. Segments are stored meanwhile. Returns the timeline, and the snapshot's

@@ -100,10 +100,17 @@ impl DiskSource for RealDisk {
     }
 
     fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<DirEntry>>> {
+        self.list_by_prefix(path, String::new())
+    }
+
+    fn list_by_prefix(&self, path: PathBuf, prefix: String) -> BoxFuture<'static, io::Result<Vec<DirEntry>>> {
         self.run_on_pool(move || {
             let mut entries = Vec::new();
             for entry in fs::read_dir(path)? {
                 let entry = entry?;
+                if !entry.file_name().as_encoded_bytes().starts_with(prefix.as_bytes()) {
+                    continue;
+                }
                 let metadata = match entry.metadata() {
                     // The entry was removed or renamed after its name was read. Callers take `NotFound` for a missing
                     // directory.
