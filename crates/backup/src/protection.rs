@@ -1,7 +1,7 @@
 //! Decides which backups retention must leave, for snapshots and the log archive alike.
 //!
-//! 1. A backup from before a restore or a recovery, or from before its schedule or its present limits, stays for seven days
-//!    after that event.
+//! 1. A backup from before a restore or a recovery, or from before its schedule, its present limits or an adoption, stays
+//!    for seven days after that event.
 //! 2. A backup with writes that a recovery has lost stays until an operator adopts it.
 //! 3. Of two schedules with the same folder and prefix, each counts only its own snapshots.
 
@@ -77,7 +77,12 @@ impl Schedule {
 impl Protection {
     /// Returns whether an adoption could release a backup.
     pub(crate) fn exists(&self) -> bool {
-        self.until.is_some() || self.has_lost_writes(u64::MAX, UnixTime(0))
+        self.until.is_some() || self.keeps_lost_writes()
+    }
+
+    /// Returns whether a recovery has happened since the last adoption.
+    pub(crate) fn keeps_lost_writes(&self) -> bool {
+        self.has_lost_writes(u64::MAX, UnixTime(0))
     }
 
     pub(super) fn is_recent(&self, time: UnixTime) -> bool {

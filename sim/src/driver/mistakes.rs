@@ -112,7 +112,7 @@ impl Driver {
                 self.expect_foreign_backups()?;
                 self.foreign_backups.clear();
                 self.cluster.trace_event(format_args!("{ADOPTION}"));
-                ("storage/raft/snapshot-auto/adopt/often", json!({}))
+                ("storage/raft/snapshot-auto/adopt/often", json!({ "expire_now": true }))
             }
             OperatorCommand::Init => return self.try_init(node).await,
             OperatorCommand::Seal => return self.try_seal(node).await,

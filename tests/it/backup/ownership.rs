@@ -134,7 +134,7 @@ impl Site {
     }
 
     fn adopt(&self, schedule: &str, dry_run: bool) -> Value {
-        let (path, body) = (format!("{API}/adopt/{schedule}"), json!({ "dry_run": dry_run }));
+        let (path, body) = (format!("{API}/adopt/{schedule}"), json!({ "dry_run": dry_run, "expire_now": true }));
         self.cluster.active().http("POST", &path, &self.cluster.root, &body).ok()["data"]["snapshots"].clone()
     }
 

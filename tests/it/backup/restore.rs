@@ -228,7 +228,7 @@ fn a_restore_deletes_no_backup_and_ends_none() {
     run(&cluster, 0, &format!("{RESTORE} {}", with_default_retention.display()));
     wait_for_snapshots(&cluster, "log", 2);
     assert_eq!(backups.iter().find(|name| !bucket.state().objects.contains_key(*name)), None);
-    write(&cluster, &format!("{SCHEDULES}/adopt/log"), &json!({}));
+    write(&cluster, &format!("{SCHEDULES}/adopt/log"), &json!({ "expire_now": true }));
     poll_until("an adoption ends the protection", 30, || (bucket.names("", ".snap").len() <= 2).then_some(()));
     assert_eq!(status(&cluster)["last_snapshot_error"], "");
 }

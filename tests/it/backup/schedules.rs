@@ -67,9 +67,33 @@ fn a_lowered_limit_keeps_the_earlier_backups_until_an_adoption() {
         // A new schedule keeps the space that it has found, which later snapshots share with the earlier ones.
         let kept = if name == "again" { 3 } else { 4 };
         assert!(count_snapshots(&cluster.folder.path().join(name)) >= kept, "{name}");
-        post(&path.replace("/config/", "/adopt/"), json!({})).ok();
+        post(&path.replace("/config/", "/adopt/"), json!({ "expire_now": true })).ok();
         wait_for(name, |count| count <= 2);
     }
+}
+
+#[test]
+fn adopted_snapshots_stay_after_a_repeated_adoption() {
+    let cluster = Cluster::start_ready(1);
+    let post = |path: &str, body: Value| cluster.active().http("POST", path, &cluster.root, &body).ok();
+    let (directory, adoption) = (cluster.folder.path().join("backup"), CONFIG.replace("/config/", "/adopt/"));
+    let mut body = json!({ "interval": "1s", "retain": 1, "verify_interval": 0, "storage_type": "local" });
+    (body["path_prefix"], body["local_max_space"]) = (json!(directory), json!(100_000));
+    post(CONFIG, body);
+    let foreign = directory.join("vault-snapshot-1700000000000000000.snap");
+    std::fs::write(&foreign, vec![0; 200_000]).expect("a file");
+    for count in [1, 0] {
+        assert_eq!(post(&adoption, json!({}))["data"]["snapshots"].as_array().map(Vec::len), Some(count));
+    }
+    let mut urls = std::collections::BTreeSet::new();
+    poll_until("further snapshots", 60, || {
+        let status = cluster.active().get(&CONFIG.replace("/config/", "/status/"), &cluster.root).json();
+        urls.insert(status["data"]["last_snapshot_url"].to_string());
+        (urls.len() > 3).then_some(())
+    });
+    assert!(foreign.exists());
+    post(&adoption, json!({ "expire_now": true }));
+    poll_until("the expiry", 60, || (!foreign.exists()).then_some(()));
 }
 
 #[test]

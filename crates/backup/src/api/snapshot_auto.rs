@@ -213,10 +213,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[
             Field::new("name", FieldKind::Text, "Name of the schedule."),
             Field::new("dry_run", FieldKind::Flag, "Whether to return only the names of these snapshots."),
+            Field::new("expire_now", FieldKind::Flag, "Whether the present backups may expire before seven days."),
         ],
         verbs: &[update("Lets the schedule treat these snapshots as its own.", serve!(adopt_snapshots))
             .journaled()
-            .risky("The next snapshot deletes those beyond the schedule's limits, and replaces `latest.snap`.")
+            .risky("The schedule replaces `latest.snap`. After seven days, it deletes the snapshots beyond its limits.")
             .with_response_fields(&[Field::new("snapshots", FieldKind::List, "Names of the snapshots.")])],
     },
 ];
@@ -297,11 +298,23 @@ fn backup_time(core: &Core) -> Option<UnixTime> {
 async fn adopt_snapshots(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let name = context.param().to_string();
     let dry_run = context.request.flag("dry_run")?.unwrap_or(false);
+    let expires_now = context.request.flag("expire_now")?.unwrap_or(false);
     let schedule = records::read::<Schedule>(context.txn, CONFIGS, &name).await?;
     let schedule = schedule.ok_or_else(|| Error::invalid(format!("there is no schedule {name:?}")))?;
     let names = Destination::open(core, context.unsealed, &schedule).await?.adopt(context.txn, dry_run).await?;
-    if !dry_run && schedule.protection(core, context.unsealed).await?.exists() {
-        records::put_schedule(context.txn, &name, &Schedule { adopted: backup_time(core), ..schedule }).await?;
+    let (protection, now) = (schedule.protection(core, context.unsealed).await?, core.runtime.clock.now());
+    let adopted = match expires_now {
+        true => protection.exists().then_some(Schedule { adopted: Some(now), ..schedule }),
+        false if names.is_empty() && !protection.keeps_lost_writes() => None,
+        // These may be the only backups of a lost cluster, so a mistake must leave time to move them.
+        false => {
+            let earlier_space = space_in_use(core, &schedule).await.max(Some(schedule.held_space_limit(now)));
+            let began = Some(now.plus(Duration::from_nanos(1)));
+            Some(Schedule { adopted: Some(now), began, earlier_space, ..schedule })
+        }
+    };
+    if let Some(adopted) = adopted.filter(|_| !dry_run) {
+        records::put_schedule(context.txn, &name, &adopted).await?;
     }
     Ok(Response::data(json!({ "snapshots": names })))
 }
@@ -345,7 +358,7 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
             (schedule.began, schedule.earlier_space) = (backup_time(core), Some(space));
             response = response.warn(format!(
                 "the schedule retains less than before, so its present backups stay for seven days. To let them expire at \
-                 once, run `vault write -f sys/storage/raft/snapshot-auto/adopt/{name}`"
+                 once, run `vault write sys/storage/raft/snapshot-auto/adopt/{name} expire_now=true`"
             ));
         }
         Some(_) => {}
