@@ -128,8 +128,8 @@ pub fn convert_and_start(
     (cluster, serde_json::from_str(&report).expect("JSON"))
 }
 
-/// Returns the paths of the findings of one kind, without those about the configuration.
+/// Returns the paths of the findings of one kind, without those that have a subject in place of a path.
 pub fn findings<'a>(report: &'a Value, kind: &str) -> Vec<&'a str> {
     let all = report["findings"].as_array().expect("a list").iter().filter(|finding| finding["kind"] == kind);
-    all.filter_map(|finding| finding["path"].as_str()).filter(|path| *path != "(configuration)").collect()
+    all.filter_map(|finding| finding["path"].as_str()).filter(|path| !path.starts_with('(')).collect()
 }

@@ -210,6 +210,11 @@ fn other_objects_are_replaced_only_with_the_flag() {
     old.post("secret/data/a", json!({"data": {"a": "hush-again"}}));
     assert_eq!(findings(&copy("", &old, &new), 0), [TOKENS]);
     assert_eq!(new.get("secret/data/a?version=3").ok()["data"]["data"]["a"], "hush-again");
+
+    // The command is repeated after the cutover.
+    new.post("secret/data/a", json!({"data": {"a": "hush-later"}}));
+    assert_eq!(findings(&copy("-overwrite", &old, &new), 3), [TOKENS, "left_out secret/metadata/a"]);
+    assert_eq!(new.get("secret/data/a").ok()["data"]["data"]["a"], "hush-later");
 }
 
 #[test]

@@ -148,7 +148,7 @@ fn a_running_cluster_restores_the_result_and_its_second_site_knows_the_old_token
     assert_eq!(code, Some(0), "{errors}");
     assert_contains_all(
         &text,
-        &["Snapshot of Vault 1.21.4", "tokens: ", "Left out: nothing", "server -restore=new.snap"],
+        &["Snapshot of Vault 1.21.4", "tokens: ", "Left out: nothing", "max_lease_ttl", "server -restore=new.snap"],
     );
     let (code, text) = restore(&first.folder.path().join("new.snap"));
     assert_eq!(code, Some(0), "{text}");

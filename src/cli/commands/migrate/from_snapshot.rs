@@ -26,6 +26,18 @@ const UNUSED_LISTENER: &str = "127.0.0.1:0";
 /// The path of the findings about the old configuration.
 const CONFIGURATION: &str = "(configuration)";
 
+/// The findings of every conversion, whatever the snapshot contains.
+const GENERAL_FINDINGS: [(&str, &str); 4] = [
+    ("(lifetimes)", "a snapshot lacks max_lease_ttl and default_lease_ttl: copy them from the old configuration"),
+    (
+        "(batch tokens)",
+        "the old unseal keys and a snapshot can forge them for one maximum TTL: when clients no longer need theirs, \
+         write to sys/rotate/batch-token-key",
+    ),
+    ("(other tokens)", "wrapping tokens in the format jwt, and codes and access tokens of the OIDC provider, end"),
+    ("(identity tokens)", "without `issuer` in identity/oidc/config, they name the new api_addr"),
+];
+
 #[derive(Debug, clap::Args)]
 pub struct FromSnapshot {
     /// File for the new snapshot. It must not exist.
@@ -123,6 +135,7 @@ pub async fn run(context: &Context, args: FromSnapshot) -> Outcome {
         let loaded = holdfast_config::load(disk, &args.config, &environment, &interfaces).await;
         report_config(&mut summary.report, loaded, consequences);
     }
+    GENERAL_FINDINGS.into_iter().for_each(|(subject, change)| summary.report.note_change(subject, change));
     match context.format {
         Format::Table => output::print_line(&format_report(&summary)),
         _ => drop(output::print_structured(context, &summary)?),
@@ -134,7 +147,8 @@ pub async fn run(context: &Context, args: FromSnapshot) -> Outcome {
         if context.format == Format::Table {
             let program = &context.brand.program;
             output::print_line(&format!(
-                "\nSuccess! Wrote {name}. Start the first node with: {program} server -restore={name}"
+                "\nSuccess! Wrote {name}. Try it with: {program} server -restore={name} -rehearsal\nWhen the old cluster \
+                 has stopped, start the first node without -rehearsal, in an empty data directory."
             ));
         }
     }

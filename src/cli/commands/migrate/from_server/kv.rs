@@ -67,6 +67,11 @@ impl Copier {
             if !self.overwrite {
                 return Ok(Verdict::Conflict(conflicts));
             }
+            if new.as_ref().is_some_and(|new| new.has_later_write_than(&old)) {
+                let reason =
+                    "the new server has a later version, which -overwrite would erase: delete the secret there";
+                return Ok(Verdict::LeftOut(reason.into()));
+            }
             self.change(ApiRequest::delete(secret.path())).await?;
             new = None;
         }
@@ -196,6 +201,23 @@ impl History {
         self.current() == old.current()
             && self.readable().all(|(_, data)| *data != placeholder())
             && self.settings(secret).differences(&old.settings(secret)).is_empty()
+    }
+
+    /// Returns whether a client has written the current version after the last write to `old`, as after a cutover.
+    fn has_later_write_than(&self, old: &History) -> bool {
+        let is_own = match (self.versions.get(&self.current()), old.versions.get(&self.current())) {
+            (Some(Version::Readable { data, .. }), Some(Version::Readable { data: copied, .. })) => {
+                !fields::are_equal(data, copied) && *data != placeholder()
+            }
+            _ => self.current() > old.current(),
+        };
+        is_own && self.last_write() > old.last_write()
+    }
+
+    fn last_write(&self) -> Option<UnixTime> {
+        let created = |data: &Data| UnixTime::parse_rfc3339(text(data, "created_time"));
+        let of_versions = objects::versions(&self.metadata).into_values().filter_map(created);
+        of_versions.chain(created(&self.metadata)).max()
     }
 
     /// Returns the fields that show that this history is not the beginning of `old`.

@@ -42,7 +42,8 @@ pub struct FromServer {
     /// Only read both servers, and report what the copy would do.
     #[arg(long)]
     dry_run: bool,
-    /// Replace objects of the new server that differ from those of the old one. A replaced secret loses its versions.
+    /// Replace objects of the new server that differ from those of the old one. A versioned secret stays if it was
+    /// written later there.
     #[arg(long)]
     overwrite: bool,
     #[command(flatten)]
