@@ -359,3 +359,24 @@ fn a_new_static_role_replaces_the_inactive_key() {
     let keys = setup.moto.access_keys("app");
     assert!(keys.contains(&older) && !keys.contains(&newer), "{keys:?}");
 }
+
+#[test]
+fn a_disabled_mount_deletes_its_static_keys_and_its_old_root_key_but_a_moved_one_does_not() {
+    needs!("moto_server");
+    let setup = Setup::start(1);
+    let send = |method, path: &str| setup.cluster.active().http(method, path, &setup.cluster.root, &Value::Null);
+    setup.post("aws/static-roles/app", json!({ "username": "app", "rotation_period": "1h" }));
+    setup.post("sys/namespaces/team", json!({}));
+    setup.post("sys/remount", json!({ "from": "aws", "to": "team/aws" }));
+    for (mount, next) in [("team/aws", Some("aws")), ("aws", None)] {
+        poll_until("the move", 30, || (send("GET", &format!("{mount}/static-creds/app")).status == 200).then_some(()));
+        if let Some(next) = next {
+            setup.post("sys/remount", json!({ "from": mount, "to": next }));
+        }
+    }
+    assert_eq!(setup.moto.access_keys("app").len(), 1);
+    setup.post("aws/config/rotate-root", json!({}));
+    send("DELETE", "sys/mounts/aws").ok();
+    let counts = || ["app", "engine"].map(|user| setup.moto.access_keys(user).len());
+    poll_until("the deletion of the keys", 30, || (counts() == [0, 1]).then_some(()));
+}

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::cloud_key::{ListedKey, find_lost_keys};
+use super::timing::unless_future;
 use crate::intent::{build_deletion, build_record_write};
 use crate::logical::{Error, Response, Result};
 use crate::{
@@ -58,6 +59,9 @@ const REFUSED: &str = "refused-rotation";
 
 /// Time between two attempts to delete the old key.
 const RETRY: Duration = Duration::from_secs(60);
+
+/// Attempts to delete the old key of a disabled mount, whose settings nobody can repair.
+const CLOSING_ATTEMPTS: u32 = 5;
 
 /// The settings of a mount, with the calls to IAM that their access key signs. A call returns [`Error::Invalid`] only if
 /// IAM has refused it.
@@ -101,6 +105,9 @@ pub struct UnusedKeys {
     /// The configured key, which signs the deletion.
     successor: String,
     next_attempt: UnixTime,
+    /// Attempts since the mount was disabled.
+    #[serde(default)]
+    closing_attempts: u32,
 }
 
 /// An attempt to create a key.
@@ -155,6 +162,10 @@ impl<C: RootKey> Accounts for KeyRotation<C> {
 impl<C: RootKey> Periodic for KeyRotation<C> {
     fn due<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, Vec<ExternalIntent>> {
         Box::pin(begin_due_deletion(call))
+    }
+
+    fn close<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, Option<Vec<ExternalIntent>>> {
+        Box::pin(close(call))
     }
 
     fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxResult<'a, bool> {
@@ -254,7 +265,12 @@ pub async fn create_key<C: RootKey>(intent: Intent, mut outside: ExternalContext
     let history = load_history(outside.data, &new.replaces).await.map_err(|error| Error::Unknown(error.to_string()))?;
     let history: Vec<&String> = std::iter::once(&new.access_key).chain(&history).take(HISTORY_MAX).collect();
     let next_attempt = outside.now.plus(GRACE);
-    let old = UnusedKeys { ids: vec![new.replaces.clone()], successor: new.access_key.clone(), next_attempt };
+    let old = UnusedKeys {
+        ids: vec![new.replaces.clone()],
+        successor: new.access_key.clone(),
+        next_attempt,
+        closing_attempts: 0,
+    };
     let writes = vec![
         build_record_write(NEW_KEY.into(), &new),
         build_record_write(UNUSED_KEYS.into(), &old),
@@ -271,6 +287,26 @@ pub async fn begin_due_deletion(call: Call<'_>) -> Result<Vec<ExternalIntent>> {
     let Some(old) = old else { return Ok(Vec::new()) };
     record::put(call.txn, UNUSED_KEYS, &UnusedKeys { next_attempt: call.now.plus(RETRY), ..old.clone() });
     Ok(vec![ExternalIntent(json!(Intent::Delete(old)))])
+}
+
+/// Serves [`Periodic::close`].
+pub async fn close(call: Call<'_>) -> Result<Option<Vec<ExternalIntent>>> {
+    let Some(mut old) = record::get::<UnusedKeys>(call.txn, UNUSED_KEYS).await? else { return Ok(None) };
+    if old.closing_attempts >= CLOSING_ATTEMPTS {
+        let key = old.ids.join(",");
+        tracing::error!(
+            mount = call.mount,
+            key,
+            "cannot delete the rotated key of a disabled mount: delete it in the cloud"
+        );
+        return Ok(None);
+    }
+    if unless_future(old.next_attempt, call.now) > call.now {
+        return Ok(Some(Vec::new()));
+    }
+    (old.next_attempt, old.closing_attempts) = (call.now.plus(RETRY), old.closing_attempts + 1);
+    record::put(call.txn, UNUSED_KEYS, &old);
+    Ok(Some(vec![ExternalIntent(json!(Intent::Delete(old)))]))
 }
 
 /// Returns true if no key waits for its deletion.

@@ -17,7 +17,7 @@ use crate::jobs::leases::{expire_mount_leases, has_leases};
 use crate::jobs::memberships::end_memberships;
 use crate::jobs::mount_transfer;
 use holdfast_backend::logical::{Error, Request, Result};
-use holdfast_backend::{Description, MountCache};
+use holdfast_backend::{Description, ExternalIntent, MountCache, MountTxn};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
@@ -35,6 +35,9 @@ use holdfast_raft::barrier::BarrierTxn;
 
 /// Pages of intents that the periodic work of a mount starts ahead of their results.
 const WAITING_PAGES: usize = 32;
+
+/// Marks the data of a mount that was disabled for good. The source of a move is disabled too, but its keys stay in use.
+const CLOSING: &str = "~closing";
 
 /// Periodic work that has been due for longer is reported.
 const LATE: Duration = Duration::from_secs(60);
@@ -206,20 +209,8 @@ async fn tick(
     let more = periodic.tick(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await?;
     let (queue, page) = (Queue::Mount(NamespaceId::new(mount.namespace), mount.uuid), core.runtime.limits.tick_page);
     core.backlogs.record_step(queue, Step { items: page, page, has_more: more, overdue: None });
-    if !due.is_empty() && backend.waits_for_secondaries && !core.replication.are_secondaries_current().await {
-        tracing::warn!(mount = mount.path, "a DR secondary lags, so an old credential stays valid: will retry");
+    if !commit_with_intents(core, txn, mount, backend, due).await? {
         return Ok(false);
-    }
-    let has_intents = !due.is_empty();
-    for intent in due {
-        // Nobody has started this intent. It is stored as given up, so that the rollback job undoes it and thereby
-        // finishes it.
-        let stored = StoredIntent { intent: encode(&intent)?, late_until: UnixTime(0), given_up: true };
-        txn.put_record(core.mounts.new_intent_key(&mount.uuid), &stored);
-    }
-    core.state.commit(txn).await?;
-    if has_intents {
-        core.job_signals.intent_stored.notify_one();
     }
     let Some(overdue) = kept.timetable.overdue() else { return Ok(more) };
     if overdue > LATE {
@@ -235,6 +226,60 @@ async fn tick(
     // More intents would only wait for the service, and in no order. The result of each makes the next step due.
     let (intents, most) = (schema::key(Kind::Intent, &mount.uuid), WAITING_PAGES * core.runtime.limits.intents_page);
     Ok(more || core.raft.state().keys(&intents, &schema::prefix_end(&intents), most).await?.len() < most)
+}
+
+/// Commits a step of a mount's own work. Returns false if the step must wait for a DR secondary.
+async fn commit_with_intents(
+    core: &Core,
+    mut txn: BarrierTxn,
+    mount: &Mount,
+    backend: &Description<'_>,
+    due: Vec<ExternalIntent>,
+) -> Result<bool> {
+    if !due.is_empty() && backend.waits_for_secondaries && !core.replication.are_secondaries_current().await {
+        tracing::warn!(mount = mount.path, "a DR secondary lags, so an old credential stays valid: will retry");
+        return Ok(false);
+    }
+    let has_intents = !due.is_empty();
+    for intent in due {
+        // Nobody has started this intent. It is stored as given up, so that the rollback job undoes it and thereby
+        // finishes it.
+        let stored = StoredIntent { intent: encode(&intent)?, late_until: UnixTime(0), given_up: true };
+        txn.put_record(core.mounts.new_intent_key(&mount.uuid), &stored);
+    }
+    core.state.commit(txn).await?;
+    if has_intents {
+        core.job_signals.intent_stored.notify_one();
+    }
+    Ok(true)
+}
+
+/// Stores a mount as disabled, so that the jobs end its leases and its keys in other services, and delete its data.
+pub(crate) fn store_disabled(core: &Core, txn: &mut BarrierTxn, mount: Mount) -> Result<()> {
+    let backend = core.mounts.describe(&mount);
+    if backend.accounts.is_some() && backend.periodic.is_some() && !mount.is_moving() {
+        MountView::new(txn, mount.namespace, &mount.uuid).put(CLOSING, b"");
+    }
+    Mount { disabling: true, ..mount }.store(txn)
+}
+
+/// Begins the last changes of a disabled mount in other services. Returns whether they still need its data.
+async fn close_mount(core: &Core, unsealed: &UnsealedKeys, (term, epoch): (u64, u64), mount: &Mount) -> Result<bool> {
+    let backend = core.mounts.describe(mount);
+    let Some(periodic) = backend.periodic.filter(|_| backend.accounts.is_some()) else { return Ok(false) };
+    let mut txn = core.state.begin_job(unsealed, NamespaceId::new(mount.namespace), term);
+    txn.raw_txn().bind_to_epoch(epoch);
+    let (request, kept) = (Request::internal(&mount.path), MountCache::default());
+    let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid);
+    if view.get(CLOSING).await?.is_none() {
+        return Ok(false);
+    }
+    let last = periodic.close(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await?;
+    let Some(due) = last else { return Ok(false) };
+    if !due.is_empty() && admits_rotation(core).await? {
+        commit_with_intents(core, txn, mount, &backend, due).await?;
+    }
+    Ok(true)
 }
 
 /// Takes one step for a child's mount that is disabled or being upgraded. Returns the pause before the next step.
@@ -294,7 +339,7 @@ async fn delete_mount_page(core: &Core, unsealed: &UnsealedKeys, term: u64, epoc
         return Ok(false);
     }
     let is_being_copied = core.raft.state().get(&mount_transfer::mark_key(&mount.uuid)).await?.is_some();
-    if is_being_copied {
+    if is_being_copied || Box::pin(close_mount(core, unsealed, (term, epoch), mount)).await? {
         return Ok(false);
     }
     holdfast_base::runtime::failpoint::panic_at("data of a disabled mount");

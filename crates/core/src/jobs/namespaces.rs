@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use crate::Core;
+use crate::jobs::mounts::store_disabled;
 use crate::jobs::tokens::revoke_namespace_tokens;
 use holdfast_backend::logical::Result;
 use holdfast_base::records::codec;
@@ -61,7 +62,7 @@ async fn disable_mounts(core: &Core, unsealed: &UnsealedKeys, txn: &mut BarrierT
     for found in router.all(MountClass::Secret).chain(router.all(MountClass::Auth)).take(page) {
         txn.expect_revision(&found.record.key(), found.revision);
         // With its description, the record may fill a whole log entry.
-        Mount { disabling: true, description: String::new(), ..Mount::clone(&found.record) }.store(txn)?;
+        store_disabled(core, txn, Mount { description: String::new(), ..Mount::clone(&found.record) })?;
     }
     Ok(!txn.is_read_only())
 }

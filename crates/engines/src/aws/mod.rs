@@ -199,4 +199,17 @@ impl Periodic for AwsEngine {
             Ok(due)
         })
     }
+
+    fn close<'a>(&'a self, mut call: Call<'a>) -> BoxResult<'a, Option<Vec<ExternalIntent>>> {
+        Box::pin(async move {
+            let orphans = user::begin_deleting_orphans(&mut call).await?;
+            if !orphans.is_empty() {
+                return Ok(Some(orphans));
+            }
+            match static_role::begin_deleting_all(&mut call).await? {
+                None => root_key::close(call).await,
+                deletions => Ok(deletions),
+            }
+        })
+    }
 }

@@ -1,7 +1,8 @@
 //! Static roles: the engine owns one access key of an existing IAM user, and replaces it after a period.
 //!
 //! IAM allows two keys for a user. A rotation deletes the one that the role does not have, and creates another. So the last
-//! key works for one more period, and a key whose secret was lost is gone after the next attempt.
+//! key works for one more period, and a key whose secret was lost is gone after the next attempt. An active key that somebody
+//! has created between two rotations stays, and makes the rotation fail.
 //!
 //! Each change at IAM is an [`Attempt`]. Its id is in the role's record until it ends, and nothing else changes the record
 //! meanwhile.
@@ -42,6 +43,9 @@ const RETRY: Duration = Duration::from_secs(60);
 
 /// Pause between two deletions of an unconfirmed key.
 const DELETE_AGAIN: Duration = Duration::from_secs(10);
+
+/// A key that was created within this time of a rotation may be that of another attempt.
+const ATTEMPT_MARGIN: Duration = Duration::from_secs(300);
 
 /// IAM's quota of keys for a user.
 const KEYS_MAX: usize = 2;
@@ -185,6 +189,24 @@ pub(super) async fn begin_due_rotations(call: &mut Call<'_>) -> Result<Vec<Exter
     Ok(due)
 }
 
+/// Deletes a page of the roles of a disabled mount. Returns `None` if no role is left.
+pub(super) async fn begin_deleting_all(call: &mut Call<'_>) -> Result<Option<Vec<ExternalIntent>>> {
+    let (names, mut deletions) = (call.txn.list(STATIC_ROLES, "", call.limits.intents_page).await?, Vec::new());
+    for name in &names {
+        let Some(mut role) = load(call.txn, name).await? else { continue };
+        if !role.access_key.is_empty() {
+            // A role without a present key ends even if IAM refuses the deletion.
+            let mut keys = vec![std::mem::take(&mut role.access_key)];
+            keys.extend(role.previous_keys.take().unwrap_or_else(|| role.deletable_keys.clone()));
+            role.previous_keys = Some(keys);
+        } else if unless_future(role.retry_at, call.now) > call.now {
+            continue;
+        }
+        deletions.push(begin(call, name, role, Change::Delete));
+    }
+    Ok((!names.is_empty()).then_some(deletions))
+}
+
 fn begin(call: &mut Call<'_>, name: &str, role: StaticRole, change: Change) -> ExternalIntent {
     let id = call.entropy.uuid();
     record::put(call.txn, &storage_key(name), &StaticRole { attempt: Some(id.clone()), ..role });
@@ -266,6 +288,14 @@ impl StaticRole {
         })
     }
 
+    /// Returns a key that no rotation can have created, because IAM has made it well within the period of the present key.
+    fn find_foreign_key<'a>(&self, keys: &'a [AccessKeyInfo]) -> Option<&'a String> {
+        let since = keys.iter().find(|key| key.id == self.access_key)?.created?;
+        let between = since.plus(ATTEMPT_MARGIN)..since.plus(self.period.saturating_sub(ATTEMPT_MARGIN));
+        let mut unknown = keys.iter().filter(|key| !self.deletable_keys.contains(&key.id));
+        unknown.find(|key| key.created.is_some_and(|created| between.contains(&created))).map(|key| &key.id)
+    }
+
     /// Returns the role with a new key. If a key is in the way that the record does not name, the role only gets its name,
     /// and stays due.
     async fn rotate(&self, outside: &mut ExternalContext<'_>) -> Result<StaticRole> {
@@ -281,6 +311,13 @@ impl StaticRole {
                 // Both keys are an operator's, and programs may still use an active one.
                 let inactive = aws.list_inactive_keys(&self.username).await?;
                 keys.sort_by_key(|key| !inactive.contains(&key.id));
+            }
+            if let Some(id) = self.find_foreign_key(&keys)
+                && !aws.list_inactive_keys(&self.username).await?.contains(id)
+            {
+                return Err(Error::invalid(format!(
+                    "AWS allows two keys for a user, and somebody else has created {id:?}: delete or deactivate it"
+                )));
             }
             let Some(oldest) = keys.iter().find(|key| self.deletable_keys.contains(&key.id)) else {
                 deletable_keys.retain(|id| *id != self.access_key);

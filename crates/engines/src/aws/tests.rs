@@ -110,7 +110,9 @@ impl FakeAws {
             }
             "ListAccessKeys" => {
                 let member = |id: &String| {
-                    let created = format!("2020-01-01T00:00:{:0>2}Z", &id[1..]);
+                    // `M30` is half an hour younger than the keys with a `K`.
+                    let minute = id.strip_prefix('M').unwrap_or("00");
+                    let created = format!("2020-01-01T00:{minute}:{:0>2}Z", &id[1..]);
                     let status = if parts.contains(&("Inactive", id.clone())) { "Inactive" } else { "Active" };
                     let details = format!("<CreateDate>{created}</CreateDate><Status>{status}</Status>");
                     format!("<member><AccessKeyId>{id}</AccessKeyId>{details}</member>")
@@ -637,6 +639,18 @@ async fn an_iam_user_has_at_most_one_static_role() {
     assert_eq!(setup.keys_of("app"), ["K1"]);
     setup.send(Delete, "static-roles/app", json!({})).await.unwrap();
     setup.send(Update, "static-roles/second", second).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_rotation_deletes_no_active_key_that_somebody_has_added() {
+    let mut setup = Setup::new();
+    setup.create_static_role().await.unwrap();
+    for (part, keys) in [("AccessKeyId", ["K1", "M30"]), ("Inactive", ["K1", "K2"])] {
+        setup.aws().users.get_mut("app").unwrap().insert((part, "M30".into()));
+        setup.advance(HOUR).await;
+        setup.advance(Duration::ZERO).await;
+        assert_eq!(setup.keys_of("app"), keys);
+    }
 }
 
 #[tokio::test]
