@@ -1,7 +1,7 @@
 //! Advice on the paths that operators choose. A service or a container sees other file systems than the operator's shell.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::Disk;
 
@@ -34,6 +34,20 @@ pub async fn temporary_path_warning(disk: &Disk, path: &Path, data_dir: &Path) -
     keeps_data.then(|| format!("{} is temporary: {reason}", path.display()))
 }
 
+/// Returns a file in the service's `logs` directory, if systemd deletes the log at `path` when the service stops. No other
+/// service can read the log there, so none misses it.
+pub fn persistent_log_path(disk: &Disk, path: &Path, logs: &Path) -> Option<PathBuf> {
+    replace_private_path(&disk.mount_table()?, path, logs)
+}
+
+fn replace_private_path(mounts: &str, path: &Path, logs: &Path) -> Option<PathBuf> {
+    let name = path.to_string_lossy().replace('/', "-");
+    (loss_reason(mounts, path) == Some(PRIVATE_TMP))
+        .then(|| logs.join(format!("moved{}.log", name.trim_end_matches(".log"))))
+}
+
+const PRIVATE_TMP: &str = "systemd deletes it when the service stops (PrivateTmp=)";
+
 /// `mounts` has the format of proc_pid_mountinfo(5).
 fn loss_reason(mounts: &str, path: &Path) -> Option<&'static str> {
     let parents = mounts.lines().filter_map(|line| {
@@ -45,7 +59,7 @@ fn loss_reason(mounts: &str, path: &Path) -> Option<&'static str> {
     // Of several mounts at one place, the last one is visible.
     let (target, source, kind) = parents.max_by_key(|(target, ..)| target.len())?;
     match kind {
-        _ if source.contains("/systemd-private-") => Some("systemd deletes it when the service stops (PrivateTmp=)"),
+        _ if source.contains("/systemd-private-") => Some(PRIVATE_TMP),
         _ if source.contains("/kubernetes.io~empty-dir/") => Some("Kubernetes deletes it with the pod (emptyDir)"),
         "tmpfs" | "ramfs" => Some("it is only in memory"),
         "overlay" if target == "/" => Some("it is on no volume, and ends with the container"),
@@ -77,6 +91,9 @@ mod tests {
         for path in ["/var/tmp2", "/run/usb disk/backups"] {
             assert_eq!(loss_reason(mounts, Path::new(path)), None, "{path}");
         }
+        let replace = |path| replace_private_path(mounts, Path::new(path), Path::new("/var/log/vault"));
+        assert_eq!(replace("/var/tmp/audit.log"), Some("/var/log/vault/moved-var-tmp-audit.log".into()));
+        assert_eq!([replace("/home/vault/audit.log"), replace("/var/audit.log")], [None, None]);
     }
 
     #[test]

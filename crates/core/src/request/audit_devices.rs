@@ -1,6 +1,7 @@
 //! The table of audit devices: starts and stops the devices of this node, as the configuration and the cluster's settings say.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -13,9 +14,11 @@ use holdfast_backend::token::Salt;
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::schema;
 use holdfast_base::runtime::Runtime;
+use holdfast_base::runtime::path_advice::persistent_log_path;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{LogThrottle, Metrics};
 use holdfast_node::audit::broker::{DeviceSpec, REMEDY};
+use holdfast_node::audit::options::Target;
 use holdfast_node::audit::{Broker, Definition, DefinitionSource, DeviceLimits, EmergencyDevice, Options};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::state::views::{Table, TableView};
@@ -218,8 +221,8 @@ impl AuditDevices {
 
     /// Starts and stops devices according to the configuration and the cluster's settings. A sealed node has no
     /// `table`.
-    fn sync_devices(&self, runtime: &Runtime, table: Option<&Arc<AuditTable>>, salt: Option<&Salt>) {
-        let mut own = self.lock_state();
+    fn sync_devices(&self, core: &Core, table: Option<&Arc<AuditTable>>, salt: Option<&Salt>) {
+        let (runtime, mut own) = (&core.runtime, self.lock_state());
         let is_applied = match (&own.applied, table) {
             (Some(Some(applied)), Some(table)) => Arc::ptr_eq(applied, table),
             // A sealed node keeps the devices that it had before.
@@ -237,7 +240,8 @@ impl AuditDevices {
             // The limits for devices of the API were checked on the node that enabled the device. Since then, any
             // tool may have emptied or moved its file.
             match Options::parse(&definition.kind, &definition.options, DefinitionSource::Config) {
-                Ok(options) => {
+                Ok(mut options) => {
+                    leave_private_tmp(core, &definition.path, &mut options);
                     let (signs, salt) = (salt.is_some(), device_salt(salt.unwrap_or(&own.salt), definition));
                     wanted.push(DeviceSpec { definition: definition.clone(), options, salt, signs });
                 }
@@ -257,6 +261,20 @@ impl AuditDevices {
     }
 }
 
+/// Directs a synced file that systemd would delete to the unit's `LogsDirectory=`. The API refuses such a path, but the
+/// configuration, an earlier release or another cluster's snapshot may name it.
+fn leave_private_tmp(core: &Core, device: &str, options: &mut Options) {
+    let logs = core.mounts.environment().get("LOGS_DIRECTORY").and_then(|all| all.split(':').next());
+    if let (Target::File(file), Some(logs)) = (&mut options.target, logs)
+        && file.sync
+        && let Some(path) = persistent_log_path(&core.raft.disk().for_audit_logs(), &file.path, Path::new(logs))
+    {
+        let (old, new) = (file.path.display(), path.display());
+        tracing::warn!(device, "systemd would delete the audit log {old} at each stop: writing to {new} instead");
+        file.path = path;
+    }
+}
+
 /// Returns the salt of a device. It is made from the cluster's salt, so that all nodes have the same hashes and
 /// definitions hold no secret.
 fn device_salt(salt: &Salt, device: &Definition) -> [u8; 32] {
@@ -271,11 +289,11 @@ impl Core {
     /// node.
     pub(crate) async fn sync_audit_devices(&self, unsealed: Option<&UnsealedKeys>) -> Result<Option<Arc<AuditTable>>> {
         let Some(unsealed) = unsealed else {
-            self.auditing.sync_devices(&self.runtime, None, None);
+            self.auditing.sync_devices(self, None, None);
             return Ok(None);
         };
         let table = self.auditing.table.get(self.raft.state(), &unsealed.keyring).await?;
-        self.auditing.sync_devices(&self.runtime, Some(&table), Some(&unsealed.secrets.salt));
+        self.auditing.sync_devices(self, Some(&table), Some(&unsealed.secrets.salt));
         Ok(Some(table))
     }
 
