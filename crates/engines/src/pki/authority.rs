@@ -69,6 +69,9 @@ pub(super) struct Issuer {
 pub(super) struct Key {
     pub name: String,
     pub pair: PkiKeyPair,
+    /// Whether the mount has stored each certificate of this key. Never so for a key that was imported or exported.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_all_certificates: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -166,6 +169,16 @@ impl Authority {
         txn.put(AUTHORITY, &zeroize::Zeroizing::new(json::encode(self)));
     }
 
+    /// Notes that an issuer signs a certificate that is not stored, so that OCSP does not call it unknown.
+    pub async fn note_unstored_certificate(&self, txn: &mut dyn MountTxn, issuer: &Issuer) -> Result<()> {
+        if self.keys.get(&issuer.key).is_some_and(|key| key.has_all_certificates) {
+            let mut changed = Authority::load(txn).await?;
+            changed.keys.entry(issuer.key.clone()).and_modify(|key| key.has_all_certificates = false);
+            changed.store(txn);
+        }
+        Ok(())
+    }
+
     /// Finds an issuer by id or name. `default` is the mount's default issuer.
     ///
     /// # Errors
@@ -201,7 +214,7 @@ impl Authority {
             if self.keys.is_empty() {
                 self.default_key = id.clone();
             }
-            self.keys.insert(id.clone(), Key { name: name.into(), pair });
+            self.keys.insert(id.clone(), Key { name: name.into(), pair, has_all_certificates: false });
         }
         for issuer in self.issuers.values_mut().filter(|issuer| issuer.key.is_empty()) {
             if issuer.certificate()?.tbs_certificate.subject_public_key_info == public {

@@ -66,6 +66,7 @@ pub(super) async fn sign_self_issued(call: Call<'_>, reference: &str) -> Result<
     let sign =
         move || encoded::sign(&content, &[(CERTIFICATE_ISSUER, &signer), (CERTIFICATE_SUBJECT, &subject)], &pair, form);
     let signed = if key.pair.kind.is_rsa() { call.offload.run(Pool::Compute, sign).await } else { sign() }?;
+    authority.note_unstored_certificate(call.txn, issuer).await?;
     Ok(Response::data(json!({
         "certificate": encode_pem("CERTIFICATE", &signed).trim_end(),
         "issuing_ca": issuer.pem(),

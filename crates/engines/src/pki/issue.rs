@@ -301,8 +301,9 @@ async fn build_certificate(mut call: Call<'_>, wanted: IssueParams<'_>) -> Resul
     if let PublicKeySource::New(pair) = &public {
         add_private_key(&mut answer, request, pair)?;
     }
-    if !role.no_store {
-        store::put(call.txn, &certificate, id, None);
+    match role.no_store {
+        true => authority.note_unstored_certificate(call.txn, issuer).await?,
+        false => store::put(call.txn, &certificate, id, None),
     }
     let response = Response { data: Some(answer), ..Response::default() };
     Ok(warning.into_iter().chain(warn_of_replaced(&requested, &certificate)).fold(response, Response::warn))

@@ -145,7 +145,9 @@ pub(super) async fn find_or_generate_key(
     let kind = request.text("key_type")?.unwrap_or_default();
     let kind = key_pair::parse_key_kind(&kind, request.integer("key_bits")?.unwrap_or(0))?;
     let pair = generate_key_pair(call, kind).await?;
-    Ok((authority.add_key(call.entropy.uuid(), &name, pair.clone())?, pair))
+    let id = authority.add_key(call.entropy.uuid(), &name, pair.clone())?;
+    authority.keys.entry(id.clone()).and_modify(|key| key.has_all_certificates = exported == "internal");
+    Ok((id, pair))
 }
 
 /// Creates a key. RSA keys can take seconds, so they are created on another thread.

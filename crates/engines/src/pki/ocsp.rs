@@ -70,13 +70,16 @@ async fn build_response(call: &mut Call<'_>, request: OcspRequest) -> Result<Ocs
         let serial = format_serial_bytes(asked.req_cert.serial_number.as_bytes());
         let stored = store::get(call.txn, &serial).await?;
         let own = stored.as_ref().map(|stored| stored.find_issuer_id(&authority)).transpose()?;
-        let is_other = own.is_some_and(|own| !same.iter().any(|id| *id == own));
+        let key = authority.issuers.get(id).and_then(|issuer| authority.keys.get(&issuer.key));
+        let is_unknown = match own {
+            Some(own) => !same.iter().any(|id| *id == own),
+            None => key.is_some_and(|key| key.has_all_certificates),
+        };
         let cert_status = match crl::revocation_time(call.txn, &authority, &authority.crl_id(id)?, &serial).await? {
             Some(when) => {
                 CertStatus::Revoked(RevokedInfo { revocation_time: encode_time(when)?, revocation_reason: None })
             }
-            None if is_other => CertStatus::Unknown(Null),
-            // Roles with `no_store` issue certificates that are not stored, and so do other servers with the same key.
+            None if is_unknown => CertStatus::Unknown(Null),
             None => CertStatus::good(),
         };
         responses.push(SingleResponse {

@@ -432,6 +432,21 @@ fn a_renewed_issuer_continues_for_a_deleted_one() {
 }
 
 #[test]
+fn ocsp_calls_a_serial_unknown_unless_the_key_may_have_signed_elsewhere() {
+    use x509_ocsp::CertStatus;
+    let mut mount = mount();
+    let foreign = response_data(mount.update("issue/web", json!({ "common_name": "a.example.com", "ttl": "1h" })));
+    assert!(matches!(ocsp_status(&mut mount, &foreign).cert_status, CertStatus::Good(_)));
+    for (kind, is_unknown) in [("internal", true), ("exported", false)] {
+        let mut other = TestMount::new(Pki);
+        let root = json!({ "common_name": "Other", "key_type": "ec", "ttl": "1h" });
+        let mut asked = response_data(other.update(&format!("root/generate/{kind}"), root));
+        asked["certificate"] = foreign["certificate"].clone();
+        assert_eq!(matches!(ocsp_status(&mut other, &asked).cert_status, CertStatus::Unknown(_)), is_unknown, "{kind}");
+    }
+}
+
+#[test]
 fn ocsp_knows_certificates_that_are_not_stored() {
     use x509_ocsp::CertStatus;
     let mut mount = mount();
