@@ -5,6 +5,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
 
 use super::cipher::{self, CipherParams};
 use super::config::Config;
@@ -36,6 +37,7 @@ pub(super) async fn encrypt(mut call: Call<'_>, name: &str) -> Result<Response> 
         }
     };
     check_can_encrypt(&key, "encryption")?;
+    count_encryptions(&mut call, name, &key, &items);
     let entropy = call.entropy.clone();
     let work = move |item: &Item| {
         let text = item.base64_field("plaintext")?.ok_or_else(|| Error::invalid("missing plaintext to encrypt"))?;
@@ -56,6 +58,7 @@ pub(super) async fn decrypt(mut call: Call<'_>, name: &str) -> Result<Response> 
 /// Encrypts ciphertexts again with another version of the key, by default the latest, without returning the text.
 pub(super) async fn rewrap(mut call: Call<'_>, name: &str) -> Result<Response> {
     let (key, items) = load_ciphertext_items(&mut call, name).await?;
+    count_encryptions(&mut call, name, &key, &items.0);
     let entropy = call.entropy.clone();
     let work = move |item: &Item| {
         let text = decrypt_item(&key, item)?;
@@ -81,12 +84,29 @@ pub(super) async fn generate_data_key(mut call: Call<'_>, form: &str, name: &str
     call.entropy.fill(&mut made);
     let made = Secret::new(made);
     let items = Items::from_request(call.request, key.kind)?;
+    count_encryptions(&mut call, name, &key, &items);
     let item = items.iter().next().ok_or_else(|| Error::Internal("the request has no item".into()))?;
     let mut answer = encrypt_item(&key, item, item.version()?, made.danger_expose(), call.entropy)?;
     if form == "plaintext" {
         answer.insert("plaintext".into(), json!(STANDARD.encode(made.danger_expose())));
     }
     Ok(Response { data: Some(answer), ..Response::default() })
+}
+
+/// One encryption in this many is counted for all, so that the others need no write. At the limit of a key, the standard error
+/// of the count is about 2%.
+pub(super) const SAMPLE_SIZE: u64 = 1 << 20;
+
+fn count_encryptions(call: &mut Call<'_>, name: &str, key: &Key, items: &Items) {
+    if key.has_short_random_nonces() && is_sampled(&call.request.id, items.iter().count()) {
+        Key { encryptions: key.encryptions.saturating_add(SAMPLE_SIZE), ..key.clone() }.store(call.txn, name);
+    }
+}
+
+/// Decides by the request's random id, so that a retry and the active node agree with the standby that has forwarded it.
+pub(super) fn is_sampled(request_id: &str, items: usize) -> bool {
+    let draw = Sha256::digest(request_id).iter().take(8).fold(0, |draw, byte| (draw << 8) | u64::from(*byte));
+    draw % SAMPLE_SIZE < items as u64
 }
 
 /// Returns the key and the items of a request with ciphertexts.

@@ -60,7 +60,13 @@ pub(super) struct Key {
     /// without such data: other nonces would hide their ciphertexts from clients that search for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub full_nonces_from: Option<u32>,
+    /// Estimated number of encryptions since the last rotation, if [`Key::has_short_random_nonces`].
+    #[serde(default)]
+    pub encryptions: u64,
 }
+
+/// Encryptions after which a key is rotated. NIST SP 800-38D (section 8.3) allows twice as many with random nonces.
+pub(super) const ENCRYPTIONS_MAX: u64 = 1 << 31;
 
 /// Time of a backup or restore, and the latest version at that time.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -115,6 +121,7 @@ impl Key {
             backed_up: None,
             restored: None,
             full_nonces_from: None,
+            encryptions: 0,
         })
     }
 
@@ -169,6 +176,7 @@ impl Key {
     /// Adds a version and makes it the latest.
     pub fn add_version(&mut self, version: KeyVersion) {
         self.latest += 1;
+        self.encryptions = 0;
         self.versions.insert(self.latest, version);
     }
 
@@ -179,11 +187,19 @@ impl Key {
         }
     }
 
+    /// Returns whether the key encrypts with random nonces of 96 bits, which may repeat after many encryptions.
+    pub fn has_short_random_nonces(&self) -> bool {
+        self.kind.is_aead() && self.kind != KeyKind::XChaCha20 && !self.convergent
+    }
+
     /// Returns the time of the next automatic rotation, if there is one.
     pub fn rotation_time(&self, now: UnixTime) -> Option<UnixTime> {
-        let may = !self.soft_deleted && self.imported != Some(false) && self.rotates_after > 0;
-        let latest = self.versions.get(&self.latest).filter(|_| may)?;
-        Some(unless_future(latest.created, now).plus(Duration::from_secs(self.rotates_after)))
+        let latest = self.versions.get(&self.latest).filter(|_| !self.soft_deleted && self.imported != Some(false))?;
+        if self.encryptions >= ENCRYPTIONS_MAX {
+            return Some(UnixTime(0));
+        }
+        let period = Duration::from_secs(self.rotates_after);
+        (!period.is_zero()).then(|| unless_future(latest.created, now).plus(period))
     }
 
     /// Returns the key as the API shows it. For a derived key, `context` selects the public keys.

@@ -197,14 +197,14 @@ pub(super) async fn rotate_if_due(mut call: Call<'_>) -> Result<bool> {
     Ok(true)
 }
 
-/// Returns true if no key has a rotation period. It does not search more than one page.
+/// Returns true if no key awaits a rotation. It does not search more than one page.
 pub(super) async fn is_idle(mut call: Call<'_>) -> Result<bool> {
     let names = call.txn.list(key::KEYS, "", call.limits.tick_page).await?;
     if names.len() == call.limits.tick_page {
         return Ok(false);
     }
     for name in &names {
-        if Key::load(&mut call, name).await?.is_some_and(|key| key.rotates_after > 0) {
+        if Key::load(&mut call, name).await?.is_some_and(|key| key.rotation_time(call.now).is_some()) {
             return Ok(false);
         }
     }

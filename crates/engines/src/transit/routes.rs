@@ -579,7 +579,8 @@ const OLD_ALGORITHM: Field = Field::new("algorithm", FieldKind::Text, "Old name 
     .one_of(HASH_NAMES)
     .or_blank()
     .checked_by_function();
-const PREHASHED: Field = Field::new("prehashed", FieldKind::Flag, "Whether the input is already a hash.");
+const PREHASHED: Field =
+    Field::new("prehashed", FieldKind::Flag, "Whether the input is already a hash. Not for Ed25519.");
 const SIGNATURE_ALGORITHM: Field =
     Field::new("signature_algorithm", FieldKind::Text, "Padding of RSA signatures: `pss` (the default) or `pkcs1v15`.")
         .defaults_to("pss")

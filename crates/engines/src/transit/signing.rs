@@ -179,6 +179,12 @@ fn parse_signature_form(request: &Request, in_path: Option<&str>, kind: KeyKind)
         _ => Padding::Pss(salt),
     };
     let prehashed = request.flag("prehashed")?.unwrap_or(false);
+    if prehashed && kind == KeyKind::Ed25519 {
+        return Err(Error::field(
+            "prehashed",
+            "an Ed25519 key signs the message itself, and Ed25519ph is not supported",
+        ));
+    }
     if hash == Hash::None && kind != KeyKind::Ed25519 && !(prehashed && padding == Padding::Pkcs1) {
         let text = "hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15";
         return Err(Error::invalid(text));

@@ -403,3 +403,30 @@ fn names_and_types_are_checked() {
     assert_eq!(mount.exists("encrypt/a"), Some(false));
     assert_eq!(mount.exists("keys/a"), None);
 }
+
+#[test]
+fn ed25519_refuses_a_digest() {
+    let mut mount = mount();
+    response_data(mount.update("keys/a", json!({ "type": "ed25519" })));
+    let signature = response_data(mount.update("sign/a", json!({ "input": TEXT })))["signature"].take();
+    assert!(error_message(mount.update("sign/a", json!({ "input": TEXT, "prehashed": true }))).contains("Ed25519ph"));
+    let body = json!({ "input": TEXT, "prehashed": true, "signature": signature });
+    assert!(error_message(mount.update("verify/a", body)).contains("Ed25519ph"));
+}
+
+#[test]
+fn a_key_rotates_before_its_nonces_may_repeat() {
+    let mut mount = mount();
+    response_data(mount.update("keys/a", json!({})));
+    let mut record: Value = serde_json::from_slice(&mount.stored_value("keys/a").expect("a key")).expect("JSON");
+    record["encryptions"] = json!(key::ENCRYPTIONS_MAX - data::SAMPLE_SIZE);
+    mount.store("keys/a", record.to_string().as_bytes());
+    let batch = json!({ "batch_input": vec![json!({ "plaintext": TEXT }); 500] });
+    for (is_sampled, latest) in [(false, 1), (true, 2), (true, 2)] {
+        let mut ids = (0..data::SAMPLE_SIZE).map(|number| number.to_string());
+        mount.request_id = ids.find(|id| data::is_sampled(id, 500) == is_sampled).expect("an id");
+        response_data(mount.update("encrypt/a", batch.clone()));
+        mount.tick().expect("a step");
+        assert_eq!(response_data(mount.read("keys/a", json!({})))["latest_version"], latest);
+    }
+}
