@@ -73,6 +73,10 @@ impl Proxy {
             .filter(|login| token.as_ref().is_some_and(|token| token.constant_time_eq(login.token.danger_expose())));
         let hidden = token_from_headers(&headers).filter(|_| is_lent && returns_token(&target));
         if hidden.is_some() {
+            if headers.get_all(WRAP_TTL).iter().any(|ttl| !ttl.is_empty()) {
+                let reason = "a wrapped response would reveal the agent's token: send no X-Vault-Wrap-TTL";
+                return error_response(StatusCode::BAD_REQUEST, reason);
+            }
             headers.remove(header::ACCEPT_ENCODING);
         }
         let answer = match buffer_body(body).await {
@@ -429,6 +433,7 @@ fn token_from_headers(headers: &HeaderMap) -> Option<Secret> {
 const TOKEN: &str = "x-vault-token";
 const NAMESPACE: &str = "x-vault-namespace";
 const REQUEST: &str = "x-vault-request";
+const WRAP_TTL: &str = "x-vault-wrap-ttl";
 const CACHE: &str = "x-cache";
 
 const BETWEEN_NEIGHBOURS: [&str; 11] = [

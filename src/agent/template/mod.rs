@@ -79,13 +79,12 @@ pub async fn check(shared: &AgentContext, config: &AgentConfig) -> TaskResult {
     Ok(())
 }
 
-/// Returns the permissions of a new destination without `perms`.
-fn default_mode(shared: &AgentContext) -> Result<u32, String> {
+/// Returns the permissions that the environment gives a new destination without `perms`.
+fn default_mode(shared: &AgentContext) -> Result<Option<u32>, String> {
     const VARIABLE: &str = "HOLDFAST_TEMPLATE_PERMS";
-    let usual = files::default_mode();
-    let Some(text) = shared.environment.get(VARIABLE).filter(|text| !text.is_empty()) else { return Ok(usual) };
+    let Some(text) = shared.environment.get(VARIABLE).filter(|text| !text.is_empty()) else { return Ok(None) };
     let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777);
-    mode.ok_or_else(|| format!("{VARIABLE}: expected octal permissions such as 0640, got {text:?}"))
+    mode.map(Some).ok_or_else(|| format!("{VARIABLE}: expected octal permissions such as 0640, got {text:?}"))
 }
 
 /// The file or variable for the text of a template.

@@ -15,12 +15,22 @@ use holdfast_base::text::glob::matches_glob;
 use holdfast_config::agent::{Command, Template};
 use holdfast_config::template::ExtraFile;
 
+/// The end of the first line of a private key in PEM.
+const KEY_MARK: &[u8] = b"PRIVATE KEY-----";
+
 /// Writes `text` to the template's file. Returns whether its text has changed.
 ///
 /// # Errors
 /// The error names the file.
-pub async fn write(runtime: &Runtime, template: &Template, text: Bytes, default_mode: u32) -> Result<bool, String> {
+pub async fn write(
+    runtime: &Runtime,
+    template: &Template,
+    text: Bytes,
+    default_mode: Option<u32>,
+) -> Result<bool, String> {
     let path = &template.destination;
+    let is_for_owner = template.group.is_none() && text.windows(KEY_MARK.len()).any(|part| part == KEY_MARK);
+    let default_mode = default_mode.unwrap_or_else(|| files::default_mode() & if is_for_owner { 0o600 } else { 0o777 });
     let shown = |error: std::io::Error| format!("{}: {error}", path.display());
     let old = runtime.disk.read_if_exists(path).await.map_err(shown)?;
     let has_changed = old.as_ref() != Some(&text);

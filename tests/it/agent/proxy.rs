@@ -250,6 +250,8 @@ fn the_cache_drops_refused_leases_and_tokens() {
         let method = if endpoint == "renew-self" { "POST" } else { "GET" };
         let shown = ask(method, &format!("auth/token/{endpoint}"), "", &Value::Null).ok().to_string();
         assert!(shown.contains("policies") && !shown.contains(own), "{endpoint}");
+        let wrapped = call(port, method, &format!("auth/token/{endpoint}"), &[("X-Vault-Wrap-TTL", "60")], b"");
+        assert_eq!(wrapped.expect("an answer").status, 400, "{endpoint}");
     }
     let create = || ask("POST", "auth/token/create", own, &json!({ "ttl": "30m" }));
     assert_eq!((cache(&create()), cache(&create())), (miss, hit));

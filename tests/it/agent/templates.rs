@@ -179,6 +179,8 @@ fn files_are_as_private_as_the_umask_and_the_settings_say() {
     assert_eq!(modes("022", &[], &stanza("a/out", "x"), &["a", "a/out"]), [0o755, 0o640]);
     assert_eq!(modes("077", &[], &stanza("b/c/out", "x"), &["b", "b/c", "b/c/out"]), [0o700, 0o700, 0o600]);
     assert_eq!(modes("022", &[("HOLDFAST_TEMPLATE_PERMS", "0644")], &stanza("pod", "x"), &["pod"]), [0o644]);
+    let key = "-----BEGIN EC PRIVATE KEY-----";
+    assert_eq!(modes("022", &[], &stanza("private", key), &["private"]), [0o600]);
     for mode in [0o644, 0o600] {
         let contents = format!(r#"{{{{ "x" | writeToFile "key" "" "" "{mode:04o}" }}}}"#);
         let stanza = stanza("same", &contents).replacen('\n', &format!("\n perms = \"{mode:04o}\"\n"), 1);
