@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, json};
+use serde_json::{Map, Value, json};
 
 use super::api::Instance;
 use super::role::{self, Role};
 use super::{Gcp, config, login};
 use crate::cloud_api::without_enterprise_settings;
 use crate::roles;
-use holdfast_backend::import::kinds::{Kind, Transfer, login_objects, single};
+use holdfast_backend::import::kinds::{Caveat, Kind, Transfer, login_objects, single, text};
 use holdfast_backend::import::{Draft, ForeignLogin, Import, ImportResult, Importer, Object};
 
 pub(super) const KINDS: &[Kind] = &[
@@ -21,7 +21,17 @@ pub(super) const KINDS: &[Kind] = &[
         restricts: true,
         ..single("config")
     },
-    Kind { assigned: &["role_id"], ..login_objects("role", "roles") },
+    Kind {
+        assigned: &["role_id"],
+        caveats: &[Caveat {
+            applies: |data| {
+                let is_empty = |field| data.get(field).and_then(Value::as_array).is_none_or(Vec::is_empty);
+                text(data, "type") == role::GCE && is_empty("bound_projects") && is_empty("bound_service_accounts")
+            },
+            advice: role::NO_OWNER,
+        }],
+        ..login_objects("role", "roles")
+    },
 ];
 
 impl Importer for Gcp {

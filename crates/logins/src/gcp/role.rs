@@ -77,8 +77,13 @@ impl roles::Role for Role {
     }
 
     async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect> {
+        // An imported role may lack an owner already. It admits nobody.
+        let needs_owner = found.as_ref().is_none_or(Role::has_owner);
         let mut role = found.unwrap_or_else(|| Role::new(call.entropy.uuid()));
         role.apply_fields(call.request)?;
+        if needs_owner && role.kind == GCE && !role.has_owner() {
+            return Err(Error::invalid(NO_OWNER));
+        }
         role.store(call, name).map(Into::into)
     }
 }
@@ -86,6 +91,11 @@ impl roles::Role for Role {
 impl Role {
     pub(super) fn new(role_id: String) -> Role {
         Role { role_id, max_jwt_exp: LIFETIME_DEFAULT, allow_gce_inference: true, ..Role::default() }
+    }
+
+    /// Returns whether the role names something that strangers cannot choose, unlike zones, labels and groups.
+    fn has_owner(&self) -> bool {
+        !self.projects.is_empty() || !self.service_accounts.is_empty()
     }
 
     /// # Errors
@@ -101,6 +111,7 @@ impl Role {
                 ("bound_projects", allows(&self.projects, project)),
                 ("allow_gce_inference", instance.is_none() || self.allow_gce_inference),
             ]),
+            (_, Some(_)) if !self.has_owner() => return Err(Error::invalid(NO_OWNER)),
             (_, Some(instance)) => checks.extend([
                 ("bound_projects", allows(&self.projects, &instance.project)),
                 ("bound_zones", allows(&self.zones, &instance.zone)),
@@ -216,6 +227,9 @@ impl Role {
         !self.zones.is_empty() && !self.regions.is_empty()
     }
 }
+
+pub(super) const NO_OWNER: &str =
+    "a role of the type gce needs bound_projects or bound_service_accounts, or it would admit any customer of Google";
 
 pub(super) const ZONES_AND_REGIONS: &str = "an instance must be both in bound_zones and in bound_regions";
 

@@ -102,8 +102,10 @@ async fn a_wrong_token_is_refused_before_the_server_uses_its_credentials() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_restriction_of_a_role_counts() {
     let (google, mount) = start().await;
-    let (iam, gce) =
-        (json!({ "type": "iam", "bound_service_accounts": "*", "max_jwt_exp": "1h" }), json!({ "type": "gce" }));
+    let (iam, gce) = (
+        json!({ "type": "iam", "bound_service_accounts": "*", "max_jwt_exp": "1h" }),
+        json!({ "type": "gce", "bound_projects": "shop" }),
+    );
     let (in_zone, in_region) = (json!({ "bound_zones": "europe-west1-b" }), json!({ "bound_regions": "europe-west1" }));
     let (in_zone, in_region) = (with(gce.clone(), in_zone), with(gce.clone(), in_region));
     let cases = [
@@ -157,6 +159,14 @@ async fn a_star_is_any_account_only_for_iam() {
     assert_refused(log_in(&mount, "account", &token).await, "bound_service_accounts");
     mount.write("role/account", json!({ "bound_service_accounts": "*" })).await;
     log_in(&mount, "account", &token).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_role_for_the_instances_of_any_customer_is_refused() {
+    let (_google, mount) = start().await;
+    let open = json!({ "type": "gce", "bound_labels": "tier:web" });
+    assert_refused(mount.try_write("role/open", open).await, "any customer");
+    assert_refused(mount.try_write("role/machine", json!({ "bound_projects": "" })).await, "any customer");
 }
 
 #[tokio::test(flavor = "multi_thread")]

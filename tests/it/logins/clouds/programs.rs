@@ -34,7 +34,11 @@ impl Server {
         write(&cluster, "auth/github/config", json!({ "organization": "shop", "base_url": github::start().url }));
         write(&cluster, "auth/gcp/config", google.config());
         write(&cluster, "auth/gcp/role/account", json!({ "type": "iam", "bound_service_accounts": WEB }));
-        write(&cluster, "auth/gcp/role/machine", json!({ "type": "gce", "bound_labels": "tier:web" }));
+        write(
+            &cluster,
+            "auth/gcp/role/machine",
+            json!({ "type": "gce", "bound_projects": "shop", "bound_labels": "tier:web" }),
+        );
         write(&cluster, "auth/azure/config", azure_services::config());
         write(&cluster, "auth/azure/role/web", json!({ "bound_group_ids": "staff", "bound_resource_groups": "shop" }));
         Server { cluster, google, azure }
