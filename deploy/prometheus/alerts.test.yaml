@@ -694,7 +694,7 @@ tests:
   - name: steady requests end
     interval: 30s
     input_series:
-      - { series: 'vault_http_answers{instance="a", job="vault", result="success"}', values: "0+30x40 1200x20" }
+      - { series: 'vault_http_answers{instance="a", job="vault", result="success"}', values: "0+30x40 1200x100 1230+30x10" }
     alert_rule_test:
       - { eval_time: 20m, alertname: VaultRequestsStopped }
       - eval_time: 23m
@@ -705,6 +705,15 @@ tests:
               summary: "No requests arrive any more"
               description: "The nodes of vault answer Prometheus, but get no reads or writes. Check the load balancer, DNS and firewalls."
               runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/clients-get-errors.html#no-requests-arrive"
+      - eval_time: 65m
+        alertname: VaultRequestsStopped
+        exp_alerts:
+          - exp_labels: { severity: critical, job: vault }
+            exp_annotations:
+              summary: "No requests arrive any more"
+              description: "The nodes of vault answer Prometheus, but get no reads or writes. Check the load balancer, DNS and firewalls."
+              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/clients-get-errors.html#no-requests-arrive"
+      - { eval_time: 74m, alertname: VaultRequestsStopped }
 
   - name: an unsealed node is not ready, and a DR secondary never is
     interval: 1m

@@ -78,7 +78,8 @@ groups:
       - alert: VaultRequestsStopped
         expr: >-
           sum by (job) (rate(vault_http_answers[1m])) == 0
-          and min_over_time(sum by (job) (rate(vault_http_answers[1m]))[10m:30s] offset 5m) > 0
+          and on (job) (min_over_time(sum by (job) (rate(vault_http_answers[1m]))[10m:30s] offset 5m) > 0
+          or ALERTS{alertname="VaultRequestsStopped", alertstate="firing"})
         for: 1m
         labels:
           severity: critical
