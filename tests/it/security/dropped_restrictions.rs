@@ -90,6 +90,7 @@ fn an_option_in_the_wrong_place_changes_nothing() {
         ("PUT", "auth/token/create?ttl=1m", r#"{"ttl": "2h"}"#),
         ("PUT", "secret/data/a?cas=1", r#"{"data": {"v": 3}}"#),
         ("PUT", "secret/data/a", r#"{"data": {"v": 3}, "cas": 1}"#),
+        ("PUT", "secret/data/a", r#"{"data": {"v": 3}, "cas": 1, "options": null}"#),
         ("PUT", "secret/data/a?recover_snapshot_id=a&dry_run=", ""),
         ("PUT", "auth/token/create?num_uses=1", ""),
         ("GET", "secret/data/a?version=", ""),
@@ -193,6 +194,8 @@ async fn blanks_lift_no_restriction() {
         POST ssh/roles/r {"key_type":"ca","allow_user_certificates":true,"allowed_user_key_lengths":""} => 400 expected an object
         POST ssh/roles/r {"key_type":"otp","default_user":"a","exclude_cidr_list":","} => 400 only blank
         POST identity/mfa/login-enforcement/e {"identity_group_ids":","} => 400 only blank
+        POST sys/policies/acl/p {"policy":"\n","ttl":""} => 400 must not be blank
+        POST sys/policy/p {"policy":"\n","expiration":""} => 400 must not be blank
         POST sys/auth/gcp {"type":"gcp"} => 204
         POST auth/gcp/role/r {"type":"gce","bound_projects":"p","bound_labels":","} => 400 only blank
         POST sys/auth/kubernetes {"type":"kubernetes"} => 204

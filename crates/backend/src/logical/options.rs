@@ -57,6 +57,7 @@ pub(super) fn check(row: EndpointContract, request: &Request) -> Result<()> {
     if is_user_data && request.misplaced.is_empty() {
         return Ok(());
     }
+    let has_options = request.data.get("options").is_some_and(Value::is_object);
     for (name, value) in request.data.iter().filter(|(name, _)| is_option(name)) {
         if is_user_data && !is_misplaced(name) || value.is_null() && !is_user_data {
             continue;
@@ -72,9 +73,7 @@ pub(super) fn check(row: EndpointContract, request: &Request) -> Result<()> {
             "version" | "versions" | "scope" if field.is_some() && writes => continue,
             "version" | "versions" | "scope" => field.is_some(),
             // Terraform sends `cas` beside the `options` of KV version 2, and relies on Vault's ignoring it.
-            "cas" if row.field("options").is_some() && request.data.contains_key("options") && !is_misplaced(name) => {
-                continue;
-            }
+            "cas" if row.field("options").is_some() && has_options && !is_misplaced(name) => continue,
             _ => field.is_some() && writes,
         };
         if !is_obeyed {

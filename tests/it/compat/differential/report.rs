@@ -223,7 +223,8 @@ The test also sends all requests to Vault 2.0.1. Where Vault and OpenBao differ,
 - A PKI role's `max_ttl` caps `not_after`, and ACME needs `default_directory_policy`. A static role of AWS needs a user with one active key.
 - Transit refuses `associated_data` and `key_version` beside a batch, and a version below `min_decryption_version` does not encrypt or sign.
 - The command line refuses a value that is not UTF-8, and a folder in `-mount`. The agent writes files with 0640, obeys the umask, and keeps the
-  old file if a template prints an absent key.
+  old file if a template prints an absent key. A private key gets 0600.
+- OCSP calls a serial number `unknown` if the key cannot have signed it. Disabling an AWS mount deletes the keys of its static roles.
 ";
 
 const GENERATED: [(Output, &str); 6] = [
