@@ -177,7 +177,7 @@ export async function send(
   if (options.mediaType) headers["Content-Type"] = options.mediaType;
   if (options.wrapTtl) headers["X-Vault-Wrap-TTL"] = options.wrapTtl;
   // Otherwise each look at a page could leave a request for others to approve.
-  if (!options.mayWait) headers[APPROVAL] = "never";
+  headers[APPROVAL] = options.mayWait ? "ask" : "never";
   const signal = options.timeout ? AbortSignal.timeout(options.timeout) : undefined;
   const sent = fetch(address(path, options.query ?? {}), { method, headers, body: options.body, signal });
   const response = await sent.catch(() => {

@@ -213,7 +213,8 @@ impl Context {
         request: ApiRequest,
     ) -> Result<Result<ApiResponse, ClientError>, Failure> {
         self.check_dry_run(client, &request)?;
-        let answer = progress::with_spinner(WAITING, client.send(request)).await;
+        let may_wait = request.may_wait.or((request.method != Method::GET).then_some(true));
+        let answer = progress::with_spinner(WAITING, client.send(ApiRequest { may_wait, ..request })).await;
         // No command may report a success, or go on with its next step.
         if let Some(waiting) = answer.as_ref().ok().filter(|it| it.headers.contains_key(approvals::HEADER)) {
             let token = ApiSecret { warnings: None, ..waiting.secret().unwrap_or_default() };

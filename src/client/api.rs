@@ -127,7 +127,7 @@ pub struct RaftPeer {
 impl Client {
     /// Sends a read that is a step of a larger task. Returns `None` for a 404 without data or warnings.
     pub async fn logical(&self, request: ApiRequest) -> Result<Option<ApiSecret>, ClientError> {
-        optional_secret(self.send(ApiRequest { never_waits: true, ..request }).await)
+        optional_secret(self.send(ApiRequest { may_wait: Some(false), ..request }).await)
     }
 
     /// Reads `sys/seal-status`.

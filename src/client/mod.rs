@@ -68,8 +68,8 @@ pub struct ApiRequest {
     pub once: bool,
     /// Whether the answer may have a body that is not JSON.
     pub takes_any: bool,
-    /// Whether the request is refused if it needs approval, because nobody would run it later.
-    pub never_waits: bool,
+    /// Whether the request waits if it needs approval. By default only a read does.
+    pub may_wait: Option<bool>,
 }
 
 impl ApiRequest {
@@ -80,7 +80,7 @@ impl ApiRequest {
             query: Vec::new(),
             body: None,
             merge_patch: false,
-            never_waits: false,
+            may_wait: None,
             anonymous: false,
             once: false,
             takes_any: false,
@@ -342,8 +342,11 @@ impl Client {
         if config.policy_override {
             add("X-Vault-Policy-Override", "true".to_string());
         }
-        if request.never_waits {
-            add(holdfast_base::limits::approvals::HEADER, "never".to_string());
+        let approval = holdfast_base::limits::approvals::HEADER;
+        if let Some(may_wait) = request.may_wait
+            && !config.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(approval))
+        {
+            add(approval, if may_wait { "ask" } else { "never" }.to_string());
         }
         if request.merge_patch {
             add("Content-Type", "application/merge-patch+json".to_string());

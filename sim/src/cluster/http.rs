@@ -183,7 +183,7 @@ impl HttpClient {
             Some(sender) => sender,
             None => self.connect(to).await?,
         };
-        let is_patch = method == Method::PATCH;
+        let (is_patch, is_read) = (method == Method::PATCH, method == Method::GET);
         let mut request = Request::builder().method(method).uri(path).header("Host", format!("{to}:{API_PORT}"));
         if !token.is_empty() {
             request = request.header("X-Vault-Token", token);
@@ -193,6 +193,9 @@ impl HttpClient {
         }
         if is_patch {
             request = request.header("Content-Type", "application/merge-patch+json");
+        }
+        if !is_read {
+            request = request.header("X-Holdfast-Approval", "ask");
         }
         if let Some(ttl) = wrap {
             request = request.header("X-Vault-Wrap-TTL", ttl);

@@ -233,9 +233,10 @@ fn print_variables(context: &Context, data: &Map<String, Value>, allowed: &[Stri
         data = Map::from_iter([pair]);
     }
     let variables = variables::from_secret(&data, "", allowed).map_err(Failure::local)?;
-    output::print_file(&String::from_iter(
+    output::print_text(&String::from_iter(
         variables.iter().map(|(name, value)| env_file::format_line(name, value) + "\n"),
-    ))
+    ));
+    Ok(0)
 }
 
 fn get_field(context: &Context, secret: &ApiSecret, name: &str, place: &KvPath, path: &str) -> Outcome {
@@ -277,7 +278,7 @@ async fn check_v1_cas(context: &Context, client: &Client, path: &str, cas: i64) 
     if cas > 0 {
         return Err(Failure::local("-cas needs a KV store of version 2; this store has version 1"));
     }
-    let present = context.send_optional(client, ApiRequest { never_waits: true, ..ApiRequest::get(path) }).await;
+    let present = context.send_optional(client, ApiRequest { may_wait: Some(false), ..ApiRequest::get(path) }).await;
     match present.map_err(|failure| failure.context(format!("Error checking whether {path} exists (-cas=0)")))? {
         Some(_) => Err(Failure::server(format!("{path} already exists: nothing was written, because of -cas=0"))),
         None => Ok(()),
@@ -394,7 +395,7 @@ async fn read_version(
 /// Returns the data at a path, even if it is deleted, and its version.
 async fn read_existing(context: &Context, client: &Client, request: ApiRequest) -> Result<(ApiSecret, i64), Failure> {
     let path = request.path.clone();
-    let answer = context.send_optional(client, ApiRequest { never_waits: true, ..request }).await;
+    let answer = context.send_optional(client, ApiRequest { may_wait: Some(false), ..request }).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error doing pre-read at {path}")))?;
     let secret = answer.ok_or_else(|| Failure::server(format!("No value found at {path}")))?;
     let version = secret.get("metadata").and_then(|metadata| metadata.get("version")).and_then(Value::as_i64);

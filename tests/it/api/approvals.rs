@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use holdfast_backend::logical::Operation::{List, Read, Update};
-use holdfast_backend::logical::{Error, Request, WrapInfo};
+use holdfast_backend::logical::Operation::{Delete, List, Read, Update};
+use holdfast_backend::logical::{Error, Operation, Request, Response, WrapInfo};
 use serde_json::{Value, json};
 
 use crate::support::LocalNode;
@@ -15,7 +15,7 @@ const POLICY: &str = r#"
 path "sys/control-group/authorize" { capabilities = ["update"] }
 path "sys/kv/*" { capabilities = ["update"] }
 path "kv/data/open/*" { capabilities = ["create", "read", "update"] }
-path "kv/metadata/*" { capabilities = ["create", "read", "update", "list"] }
+path "kv/+/*" { capabilities = ["create", "read", "update", "delete", "list"] }
 path "kv/data/prod/*" {
   capabilities = ["read", "update"]
   control_group = { factor "leads" { identity { group_names = ["leads"] approvals = 2 } } }
@@ -51,9 +51,16 @@ impl Team {
         self.node.data(Update, &format!("{}{path}", self.namespace), &self.people[person].token, body).await
     }
 
+    /// Sends a request of `ann` that may wait.
+    async fn request(&self, operation: Operation, path: &str, body: Value) -> Result<Response, Error> {
+        let (token, data) = (Some(self.people[0].token.as_str().into()), serde_json::from_value(body).expect("fields"));
+        let mut request = Request { operation, token, data, ..Request::internal(&format!("{}{path}", self.namespace)) };
+        request.headers.insert("x-holdfast-approval".into(), "ask".into());
+        self.node.send(&request).await
+    }
+
     async fn ask(&self) -> WrapInfo {
-        let (path, body) = (format!("{}{SECRET}", self.namespace), json!({ "data": { "password": "new" } }));
-        let answer = self.node.call(Update, &path, &self.people[0].token, body).await.expect("an answer");
+        let answer = self.request(Update, SECRET, json!({ "data": { "password": "new" } })).await.expect("an answer");
         assert_eq!(answer.data, None);
         answer.wrap_info.expect("a wrapping token")
     }
@@ -167,9 +174,34 @@ async fn no_other_route_or_token_avoids_the_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_an_unwrap_spends_the_token_of_a_request() {
+    let team = Team::start("").await;
+    let asked = team.ask_and_approve().await;
+    for path in ["auth/token/lookup-self", "cubbyhole/response", "cubbyhole/request"] {
+        let answer = team.node.data(Read, path, &asked.token, json!({})).await;
+        assert!(answer.is_err(), "{path}: {answer:?}");
+    }
+    assert_eq!(team.unwrap(&asked).await.expect("the answer of the request")["version"], 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_request_of_a_batch_token_ends_with_that_token() {
+    let mut team = Team::start("").await;
+    let rule = r#"path "auth/token/create" { capabilities = ["update"] }"#;
+    team.node.write("sys/policies/acl/staff", json!({ "policy": format!("{POLICY}\n{rule}") })).await;
+    let (batch, _) = team.node.create_token(&team.people[0].token, json!({ "type": "batch", "ttl": 600 })).await;
+    let parent = std::mem::replace(&mut team.people[0].token, batch);
+    let asked = team.ask().await;
+    assert!(asked.ttl.as_secs() <= 600, "{:?}", asked.ttl);
+    team.act(1, "request", &asked).await.expect("the request");
+    team.node.write("auth/token/revoke", json!({ "token": parent })).await;
+    assert!(team.act(1, "request", &asked).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn requests_have_limits() {
     let team = Team::start("").await;
-    let large = team.send(0, SECRET, json!({ "data": { "key": "x".repeat(64 * 1024) } })).await;
+    let large = team.request(Update, SECRET, json!({ "data": { "key": "x".repeat(64 * 1024) } })).await;
     assert!(large.unwrap_err().to_string().contains("65536 bytes at most"));
     team.node.write("sys/config/control-group", json!({ "max_ttl": "10m" })).await;
     let mut asked = Vec::new();
@@ -177,7 +209,48 @@ async fn requests_have_limits() {
         asked.push(team.ask().await);
     }
     assert_eq!(asked[0].ttl.as_secs(), 600);
-    assert!(matches!(team.send(0, SECRET, json!({ "data": {} })).await, Err(Error::TooMany { .. })));
+    assert!(matches!(team.request(Update, SECRET, json!({ "data": {} })).await, Err(Error::TooMany { .. })));
     team.act(0, "deny", &asked[0]).await.expect("a withdrawal");
     team.ask().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_other_paths_of_a_secret_wait_too() {
+    let team = Team::start("team/").await;
+    let versions = json!({ "versions": [1] });
+    for (operation, folder, body) in [
+        (Read, "subkeys", json!({})),
+        (Update, "metadata", json!({ "max_versions": 1 })),
+        (Delete, "metadata", json!({})),
+        (Update, "delete", versions.clone()),
+        (Update, "undelete", versions.clone()),
+        (Update, "destroy", versions.clone()),
+    ] {
+        let answer = team.request(operation, &format!("kv/{folder}/prod/db"), body).await.expect(folder);
+        assert!(answer.wrap_info.is_some(), "{folder}");
+    }
+    assert!(team.request(Read, "kv/metadata/prod/db", json!({})).await.expect("metadata").data.is_some());
+    assert!(team.request(Delete, "kv/metadata/open/a", json!({})).await.expect("a deletion").wrap_info.is_none());
+
+    let updates = POLICY.replace("{ identity", r#"{ controlled_capabilities = ["update"] identity"#);
+    team.node.write("team/sys/policies/acl/staff", json!({ "policy": updates })).await;
+    let moved = team.send(0, "sys/kv/move", json!({ "source": "kv/prod/db", "destination": "kv/open/b" })).await;
+    assert!(matches!(moved, Err(Error::Denied(_))), "{moved:?}");
+    let asked = team.request(Update, "kv/destroy/prod/db", versions).await.expect("an answer");
+    let asked = asked.wrap_info.expect("a wrapping token");
+    assert_eq!(team.version().await, 1);
+    for person in [1, 2] {
+        team.act(person, "authorize", &asked).await.expect("an approval");
+    }
+    team.unwrap(&asked).await.expect("the answer of the request");
+    let metadata =
+        team.node.data(Read, "team/kv/metadata/prod/db", &team.node.root, json!({})).await.expect("metadata");
+    assert_eq!(metadata["versions"]["1"]["destroyed"], true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_fails_unless_its_client_asks_for_approval() {
+    let team = Team::start("").await;
+    let refusal = team.send(0, SECRET, json!({ "data": { "password": "new" } })).await;
+    assert!(format!("{refusal:?}").contains("X-Holdfast-Approval=ask"), "{refusal:?}");
 }

@@ -68,6 +68,11 @@ fn the_stock_client_asks_approves_and_unwraps_at_a_standby() {
     assert_eq!(approved.expect_success().trim(), "true");
     assert_eq!(ann.run(&format!("unwrap -field=password {token}")).expect_success().trim(), "apricot");
     ann.run(&format!("unwrap {token}")).expect_failure(2);
+
+    let grant = "identity/membership/oncall ttl=1h reason=incident";
+    assert_contains_all(ann.run(&format!("write {grant}")).expect_failure(2), &["needs approval"]);
+    let asked = ann.run(&format!("write -format=json -header=X-Holdfast-Approval=ask {grant}")).json();
+    assert!(asked["wrap_info"]["token"].is_string(), "{asked}");
 }
 
 #[test]
@@ -122,11 +127,13 @@ fn a_change_and_a_deletion_of_a_policy_are_undone() {
     for flag in ["-ttl=1h", ""] {
         root.run_with_stdin(&format!("policy write {flag} oncall -"), &first).expect_success();
     }
-    root.run("policy rollback oncall").expect_success();
-    assert_eq!(
-        cluster.active().get("sys/policies/acl/oncall", &cluster.root).json()["data"]["expiration"],
-        Value::Null
-    );
+    // The first rollback brings the expiration back, and the second one keeps it.
+    for _ in 0..2 {
+        root.run("policy rollback oncall").expect_success();
+        assert!(
+            cluster.active().get("sys/policies/acl/oncall", &cluster.root).json()["data"]["expiration"].is_string()
+        );
+    }
 
     let (node, path) = (cluster.active(), "sys/policies/acl/guarded");
     node.http("PUT", path, &cluster.root, &json!({ "policy": first, "cas": -1, "cas_required": true })).ok();
@@ -170,5 +177,18 @@ fn offboarding_ends_all_access_and_only_a_flag_ends_what_the_person_has_created(
     assert_eq!(steps("-end-created"), format!("disabled entity, {}", rest.replace("review", "ended")));
     assert_eq!([of_ann(), of_bob()], [[false; 2], [true; 2]]);
     write(&cluster, "identity/entity/name/ann", json!({ "disabled": false }));
+    ann.run("token lookup").expect_failure(2);
+}
+
+#[test]
+fn offboarding_refuses_a_name_with_which_another_entity_logs_in() {
+    let cluster = Cluster::start_ready_quick(1);
+    let [root, ann, _] = own_clients(&cluster);
+    let id = root.run("read -field=id identity/entity/name/ann").expect_success().trim().to_string();
+    write(&cluster, "identity/entity", json!({ "id": id, "name": "other" }));
+    assert_contains_all(root.run("offboard ann").expect_failure(2), &[&id, "auth/userpass/"]);
+    write(&cluster, "identity/entity", json!({ "name": "ann" }));
+    assert_contains_all(root.run("offboard ann").expect_failure(2), &[&id]);
+    root.run(&format!("offboard {id}")).expect_success();
     ann.run("token lookup").expect_failure(2);
 }

@@ -487,7 +487,7 @@ async fn a_reset_of_a_childs_user_in_an_ancestor_reports_no_false_success() {
            POST b/sys/locked-users/{accessor}/unlock/ann => 204
            POST b/auth/up/login/ann {{"password":"p"}} => 200
            POST b/identity/mfa/method/totp/admin-generate {ids} => 200 otpauth
-           POST identity/mfa/method/totp/admin-destroy {ids} => 200 still works
+           POST identity/mfa/method/totp/admin-destroy {ids} => 400 no such entity
            POST b/identity/mfa/method/totp/admin-destroy {ids} => 204"#
     );
     tree.check(&tree.root, &lines).await;
@@ -528,4 +528,20 @@ async fn a_deny_from_above_covers_the_other_paths_of_its_object() {
         POST a/identity/group {"name":"others"} => 200
         GET a/auth/token/list => 403"#;
     tree.check(&token, lines).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_limits_of_an_exception_hold_below() {
+    let tree = Tree::start().await;
+    let rules = r#"path "*" { capabilities = ["create", "read", "update"] }
+        path "sys/mounts/*" { capabilities = ["deny"] }
+        path "sys/mounts/app*" { capabilities = ["update"] allowed_parameters = { type = ["kv"] } }
+        path "identity/entity*" { capabilities = ["deny"] }
+        path "identity/entity-alias" { capabilities = ["update"] denied_parameters = { canonical_id = [] } }"#;
+    let lines = r#"POST a/sys/mounts/app {"type":"transit"} => 403
+        POST a/x/sys/mounts/app {"type":"kv","description":"d"} => 403
+        POST a/sys/mounts/app {"type":"kv"} => 204
+        POST a/identity/alias {"canonical_id":"e"} => 403
+        POST a/identity/alias {"name":"n"} => 400"#;
+    tree.check(&tree.node.token_with_policy("limited", rules).await, lines).await;
 }

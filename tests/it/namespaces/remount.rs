@@ -92,6 +92,7 @@ async fn a_move_outlives_a_restart_and_the_namespace_of_its_source() {
            GET db/roles/app => 503 moving
            POST sys/mounts/db/tune {{"description":"d"}} => 503 moving
            POST sys/remount {{"from":"db","to":"a/db"}} => 503 moving
+           DELETE sys/mounts/db => 400 moving
            POST sys/leases/revoke-force/{lease} => 204"#
     );
     tree.check(&tree.root, &lines).await;

@@ -96,6 +96,18 @@ async fn a_full_tenant_can_delete_and_others_can_write() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn simultaneous_creations_keep_max_namespaces() {
+    let (node, _) = start(&[]).await;
+    let admin = administrator(&node, "a/").await;
+    node.write("sys/quotas/namespace/a", json!({ "max_namespaces": 41 })).await;
+    let paths = Vec::from_iter((0..50).map(|number| format!("a/sys/namespaces/n{number}")));
+    let answers =
+        futures_util::future::join_all(paths.iter().map(|path| node.call(Update, path, &admin, json!({})))).await;
+    let refusals = Vec::from_iter(answers.into_iter().filter_map(|answer| Some(answer.err()?.to_string())));
+    assert!(refusals.len() == 10 && refusals.iter().all(|said| said.contains("max_namespaces")), "{refusals:?}");
+}
+
 #[tokio::test]
 async fn children_count_for_their_tenant() {
     let (node, _) = start(&[]).await;

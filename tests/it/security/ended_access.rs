@@ -98,6 +98,31 @@ async fn a_deleted_user_leaves_no_token_and_no_inheritance() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restriction_outlasts_the_deletion_of_its_user() {
+    let node = LocalNode::start().await;
+    let accessor = enable(&node, "userpass").await;
+    write_rules(&node, "deny", &["kv/*"]).await;
+    let password = json!({ "password": "sesame" });
+    for name in ["disabled", "denied"] {
+        let (user, login) = (format!("auth/userpass/users/{name}"), format!("auth/userpass/login/{name}"));
+        node.write(&user, password.clone()).await;
+        let (_, entity) = log_in(&node, &login, password.clone()).await.expect(name);
+        match name {
+            "disabled" => node.write("identity/entity", json!({ "id": entity, "disabled": true })).await,
+            _ => node.write("identity/group", json!({ "policies": "guard", "member_entity_ids": [entity] })).await,
+        };
+        for _ in 0..2 {
+            delete(&node, &user).await;
+            node.write(&user, password.clone()).await;
+            wait_until("the revocation has ended", async || !node.has_key_with("revoke-prefix/").await).await;
+            assert!(log_in(&node, &login, password.clone()).await.is_err(), "{name}");
+        }
+        node.write("identity/entity-alias", json!({ "name": name, "mount_accessor": accessor })).await;
+        assert_ne!(log_in(&node, &login, password.clone()).await.expect(name).1, entity);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_person_of_a_disabled_entity_stays_out() {
     let node = LocalNode::start().await;
     let accessor = enable(&node, "approle").await;
@@ -124,6 +149,53 @@ async fn the_person_of_a_disabled_entity_stays_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_old_name_of_a_restricted_alias_gets_no_new_entity() {
+    let node = LocalNode::start().await;
+    let accessor = enable(&node, "userpass").await;
+    node.write("auth/userpass/users/ann", json!({ "password": "sesame" })).await;
+    let old = json!({ "name": "ann", "mount_accessor": accessor });
+    let alias = node.write("identity/entity-alias", old.clone()).await;
+    write_rules(&node, "deny", &["kv/*"]).await;
+    node.write("identity/entity", json!({ "id": alias["canonical_id"], "policies": "guard" })).await;
+    node.write("identity/entity-alias", json!({ "id": alias["id"], "name": "anna" })).await;
+    let login = async || log_in(&node, "auth/userpass/login/ann", json!({ "password": "sesame" })).await;
+    assert!(login().await.is_err());
+    node.write("identity/entity-alias", old).await;
+    login().await.expect("a login");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_cannot_rename_its_entity_away_from_a_deny_above() {
+    let node = LocalNode::start().await;
+    node.write("sys/namespaces/team", json!({})).await;
+    let id = node.write("team/identity/entity", json!({ "name": "boss" })).await["id"].take();
+    let rename = json!({ "id": id, "name": "chief" });
+    write_rules(&node, "deny", &["+/identity/entity/name/boss"]).await;
+    assert!(refusal(&node, Update, "team/identity/entity", rename.clone()).await.contains("a namespace above"));
+    write_rules(&node, "deny", &["+/identity/entity/name/boss", "+/identity/entity/name/chief"]).await;
+    node.write("team/identity/entity", rename).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn questions_about_policies_know_the_other_names_of_an_object() {
+    let node = LocalNode::start().await;
+    let id = node.write("identity/entity", json!({ "name": "boss" })).await["id"].take();
+    node.write("sys/mounts/pki", json!({ "type": "pki" })).await;
+    let root = json!({ "common_name": "ca", "issuer_name": "top", "key_type": "ec" });
+    let issuer = node.write("pki/root/generate/internal", root).await["issuer_id"].take();
+    for (folder, id, path) in
+        [("identity/entity/id", id, "identity/entity/name/boss"), ("pki/issuer", issuer, "pki/issuer/top")]
+    {
+        let denied = format!("{folder}/{}", id.as_str().expect("an id"));
+        let rules = format!(r#"path "*" {{ policy = "write" }} path "{denied}" {{ policy = "deny" }}"#);
+        let token = node.token_with_policy("limited", &rules).await;
+        let question = json!({ "token": token, "path": path });
+        assert_eq!(node.write("sys/capabilities", question.clone()).await["capabilities"], json!(["deny"]), "{path}");
+        assert_eq!(node.write("sys/policies/explain", question).await["allowed"], false, "{path}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn one_of_two_twins_is_restricted_only_after_a_decision() {
     let node = LocalNode::start().await;
     let accessor = enable(&node, "jwt").await;
@@ -133,6 +205,22 @@ async fn one_of_two_twins_is_restricted_only_after_a_decision() {
     }
     let disable = json!({ "id": ids[0], "disabled": true });
     assert!(refusal(&node, Update, "identity/entity", disable.clone()).await.contains("differs only in case"));
+    write_rules(&node, "deny", &["kv/*"]).await;
+    let method = node.write("identity/mfa/method/totp", json!({ "issuer": "us" })).await["method_id"].take();
+    let plain = node.write("identity/group/name/plain", json!({ "member_entity_ids": [ids[0]] })).await["id"].take();
+    node.write("identity/group/name/barred", json!({ "policies": "Guard" })).await;
+    for (path, body) in [
+        ("group/name/plain", json!({ "policies": "guard" })),
+        ("group/name/barred", json!({ "member_entity_ids": [ids[0]] })),
+        ("group/name/barred", json!({ "member_group_ids": [plain] })),
+        ("membership/barred", json!({ "entity": ids[0], "ttl": "1h", "reason": "r" })),
+        ("mfa/login-enforcement/e", json!({ "mfa_method_ids": method, "identity_entity_ids": [ids[0]] })),
+        ("mfa/login-enforcement/e", json!({ "mfa_method_ids": method, "identity_group_ids": [plain] })),
+    ] {
+        let said = refusal(&node, Update, &format!("identity/{path}"), body).await;
+        assert!(said.contains("differs only in case"), "{path}: {said}");
+    }
+    node.write("identity/group/name/barred", json!({ "member_entity_ids": ids })).await;
     let merge = json!({ "to_entity_id": ids[0], "from_entity_ids": [ids[1], ids[1]] });
     assert!(refusal(&node, Update, "identity/entity/merge", merge).await.contains("\"Ann\""));
     node.write("identity/entity-alias/matching", json!({ "mount_accessor": accessor, "ignore_case": false })).await;
@@ -153,6 +241,12 @@ async fn a_change_waits_until_its_deny_has_a_counterpart() {
     let entity = node.write("identity/entity", json!({ "name": "boss" })).await["id"].take();
     let heir = node.write("identity/entity", json!({ "name": "heir" })).await["id"].take();
     let group = node.write("identity/group", json!({ "name": "ops" })).await["id"].take();
+    let accessor = enable(&node, "userpass").await;
+    let alias = node.write("identity/entity-alias", json!({ "name": "old", "mount_accessor": accessor })).await;
+    node.write("identity/entity", json!({ "id": alias["canonical_id"], "name": "other" })).await;
+    let template =
+        |folder: &str, key: &Value| format!("x/{{{{identity.{folder}.{}.name}}}}", key.as_str().expect("a key"));
+    let (by_group, by_alias) = (template("groups.ids", &group), template("entity.aliases", &accessor));
     let moved = |from: &str, to: &str| ("sys/remount", json!({ "from": from, "to": to }));
     for ((path, change), old, new) in [
         (moved("a", "b"), "a/prod/*", "b/prod/*"),
@@ -174,10 +268,18 @@ async fn a_change_waits_until_its_deny_has_a_counterpart() {
             "x/{{identity.groups.names.ops.id}}",
             "x/{{identity.groups.names.sre.id}}",
         ),
+        (("identity/entity", json!({ "id": heir, "name": "next" })), "x/{{ identity.entity.name }}", "x/heir"),
+        (("identity/group", json!({ "id": group, "name": "dev" })), by_group.as_str(), "x/sre"),
+        (("identity/entity-alias", json!({ "id": alias["id"], "name": "new" })), by_alias.as_str(), "x/old"),
+        (
+            ("identity/entity/merge", json!({ "from_entity_ids": [alias["canonical_id"]], "to_entity_id": heir })),
+            "x/{{identity.entity.name}}",
+            "x/other",
+        ),
         (
             ("identity/entity/merge", json!({ "from_entity_ids": [entity], "to_entity_id": heir })),
             "identity/entity/name/chief",
-            "identity/entity/name/heir",
+            "identity/entity/name/next",
         ),
     ] {
         // A grant of another policy may outrank a wider rule.

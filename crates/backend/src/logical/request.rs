@@ -44,6 +44,11 @@ pub enum Operation {
 }
 
 impl Operation {
+    /// Returns whether this is a write or a deletion.
+    pub fn changes(self) -> bool {
+        self.writes() || self == Operation::Delete
+    }
+
     /// Returns whether the operation is a create, an update or a patch.
     pub fn writes(self) -> bool {
         matches!(self, Operation::Create | Operation::Update | Operation::Patch)

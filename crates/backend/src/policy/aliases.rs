@@ -6,6 +6,7 @@
 use super::acl::{Acl, AclRequest};
 use super::capability::Capability;
 use super::explanation::{MergedRule, restricts};
+use super::parameters::Parameters;
 use super::path::lowercase_segments;
 use super::synonyms::names_of_field;
 use crate::logical::route::Field;
@@ -314,19 +315,50 @@ pub fn find_ancestor_denial(
     path: &str,
     caseless: &[usize],
     needs_sudo: bool,
+    permits: &dyn Fn(&Parameters) -> bool,
 ) -> Option<MergedRule> {
     find_in_ancestors(acl, operation, path, caseless, |rules, ancestor, caseless_there| {
         let requested = lowercase_segments(&acl.with_prefix(path), &acl.shift_segments(caseless)).to_string();
         let other = format!("{ancestor}{path}");
-        find_denial(rules, operation, &other, caseless_there, &requested).or_else(|| {
-            let (rules, other) = rules.ignoring_case(&other, caseless_there);
-            let rule = rules.merged_rule(&other, operation)?;
-            let mut needed =
-                Capability::for_operation(operation).into_iter().chain(needs_sudo.then_some(Capability::Sudo));
-            let is_granted = needed.all(|capability| rule.capabilities.has(capability));
-            (!is_granted && rules.has_denying_pattern(&other)).then_some(rule)
-        })
+        find_denial(rules, operation, &other, caseless_there, &requested)
+            .or_else(|| find_exception(rules, operation, &other, caseless_there, needs_sudo, permits))
     })
+}
+
+/// Returns the exception to a `deny` above that grants too little at a primary path of the request to `path`.
+pub(super) fn find_ancestor_exception(
+    acl: &Acl,
+    operation: Operation,
+    path: &str,
+    primary: &PrimaryPath,
+    permits: &dyn Fn(&Parameters) -> bool,
+) -> Option<MergedRule> {
+    if primary.alias.primary.ends_with('/') || !acl.rule_matches(path, operation, &primary.path) {
+        return None;
+    }
+    find_in_ancestors(acl, operation, &primary.path, &primary.caseless, |rules, ancestor, caseless| {
+        let found = find_exception(rules, operation, &format!("{ancestor}{}", primary.path), caseless, false, permits);
+        found.filter(|rule| !rule.capabilities.has(Capability::Deny))
+    })
+}
+
+/// Returns the rule of a path that a wider pattern denies, unless that rule allows the request.
+fn find_exception(
+    rules: &Acl,
+    operation: Operation,
+    path: &str,
+    caseless: &[usize],
+    needs_sudo: bool,
+    permits: &dyn Fn(&Parameters) -> bool,
+) -> Option<MergedRule> {
+    let (rules, path) = rules.ignoring_case(path, caseless);
+    let rule = rules.merged_rule(&path, operation)?;
+    let mut needed = Capability::for_operation(operation).into_iter().chain(needs_sudo.then_some(Capability::Sudo));
+    // The limits of a list shape its answer only at their own path.
+    let is_within = |limits: &Parameters| permits(limits) && (!operation.lists() || limits.lists == Default::default());
+    let is_granted =
+        needed.all(|capability| rule.capabilities.has(capability)) && rule.parameters.as_deref().is_none_or(is_within);
+    (!is_granted && rules.has_denying_pattern(&path)).then_some(rule)
 }
 
 /// Calls `find` for each namespace above in which the same pattern grants an administrative path. It gets the rules without a

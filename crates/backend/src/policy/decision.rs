@@ -4,11 +4,13 @@
 
 use super::acl::{Acl, AclRequest, Verdict};
 use super::aliases::{
-    MountAliases, find_ancestor_denial, find_primary_denial, find_primary_limit, find_primary_restriction,
+    MountAliases, find_ancestor_denial, find_ancestor_exception, find_primary_denial, find_primary_limit,
+    find_primary_restriction,
 };
 use super::capability::Capability;
 use super::control_group::Factor;
 use super::explanation::MergedRule;
+use super::parameters::Parameters;
 use crate::logical::Operation;
 use crate::logical::contract::EndpointContract;
 use crate::logical::route::{AccessRule, Field, OperationSpec};
@@ -21,11 +23,14 @@ pub struct EndpointTerms<'a> {
     pub ignores_slash: bool,
     /// Positions of the path's segments whose case the endpoint ignores, in rising order.
     pub caseless: &'a [usize],
+    /// Length of the mount's path, if the path is in KV version 2 and not below `data/`.
+    pub kv2_mount_bytes: Option<usize>,
 }
 
 /// The type of the mount that serves a path.
 #[derive(Clone, Copy, Debug)]
 pub struct MountType<'a> {
+    pub path: &'a str,
     pub kind: &'a str,
     pub is_versioned_kv: bool,
 }
@@ -42,7 +47,12 @@ impl<'a> EndpointTerms<'a> {
         // The server's own endpoints and KV version 2 ignore the slash on many paths.
         let by_mount = mount.is_some_and(|mount| matches!(mount.kind, "system" | "token") || mount.is_versioned_kv);
         let by_row = contract.is_some_and(|contract| contract.ignores_trailing_slash(path));
+        let is_data =
+            |mount: &MountType<'_>| path.strip_prefix(mount.path).is_none_or(|rest| rest.starts_with("data/"));
         EndpointTerms {
+            kv2_mount_bytes: mount
+                .filter(|mount| mount.is_versioned_kv && !is_data(mount))
+                .map(|mount| mount.path.len()),
             access: operation.map_or(AccessRule::Policy, |operation| operation.access),
             ignores_slash: path.ends_with('/') && (by_mount || by_row),
             caseless,
@@ -90,12 +100,13 @@ impl Acl {
             // The answer contains only objects that the caller's policies allow.
             AccessRule::AnyToken | AccessRule::Open => true,
         };
+        let allowed = allowed && self.secret_factors(request, terms.kv2_mount_bytes).is_empty();
         Verdict { allowed: allowed && self.primary_denial(request, terms, fields, aliases).is_none(), ..verdict }
     }
 
     /// Returns the factors that control a request, each once. The rules may refuse it for other reasons too.
     pub fn factors(&self, request: &AclRequest<'_>, terms: &EndpointTerms<'_>) -> Vec<Factor> {
-        let mut factors = Vec::new();
+        let mut factors = self.secret_factors(request, terms.kv2_mount_bytes);
         if self.has_denials() {
             let (rules, path) = self.ignoring_case(request.path, terms.caseless);
             let paths = [&*path].into_iter().chain(terms.second_path(&path, request.operation));
@@ -103,6 +114,32 @@ impl Acl {
                 if !factors.contains(&factor) {
                     factors.push(factor);
                 }
+            }
+        }
+        factors
+    }
+
+    /// Returns the factors at `data/` of KV version 2 that also control a request to another path of the same secret. Its
+    /// metadata can be read without them, but a change of the metadata can destroy versions.
+    pub fn secret_factors(&self, request: &AclRequest<'_>, kv2_mount_bytes: Option<usize>) -> Vec<Factor> {
+        let mut factors = Vec::new();
+        let Some((mount, rest)) = kv2_mount_bytes.and_then(|bytes| request.path.split_at_checked(bytes)) else {
+            return factors;
+        };
+        let (folder, name) = rest.split_once('/').unwrap_or_default();
+        let operations: &[Operation] = match folder {
+            "subkeys" if request.operation == Operation::Read => &[Operation::Read],
+            "delete" | "undelete" | "destroy" | "metadata" if request.operation.changes() => {
+                &[Operation::Update, Operation::Delete]
+            }
+            _ => return factors,
+        };
+        let path = &format!("{mount}data/{}", name.trim_end_matches('/'));
+        for factor in
+            operations.iter().flat_map(|&operation| self.factors_at(&AclRequest { operation, path, ..*request }))
+        {
+            if !factors.contains(&factor) {
+                factors.push(factor);
             }
         }
         factors
@@ -135,16 +172,18 @@ impl Acl {
         fields: &[Field],
         aliases: MountAliases,
     ) -> Option<MergedRule> {
-        if !matches!(terms.access, AccessRule::AnyToken | AccessRule::Open)
-            && let Some(rule) = find_ancestor_denial(
-                self,
-                request.operation,
-                request.path,
-                terms.caseless,
-                terms.access == AccessRule::Sudo,
-            )
-        {
-            return Some(rule);
+        if self.unprefixed().is_some() && !matches!(terms.access, AccessRule::AnyToken | AccessRule::Open) {
+            let AclRequest { operation, path, data, wrap_ttl } = *request;
+            let permits = |limits: &Parameters| limits.permit_once_approved(operation, data, wrap_ttl, fields);
+            let needs_sudo = terms.access == AccessRule::Sudo;
+            let above =
+                find_ancestor_denial(self, operation, path, terms.caseless, needs_sudo, &permits).or_else(|| {
+                    let mut primaries = aliases.primary_paths(path, terms.caseless);
+                    primaries.find_map(|primary| find_ancestor_exception(self, operation, path, &primary, &permits))
+                });
+            if above.is_some() {
+                return above;
+            }
         }
         if aliases.table.is_empty() || terms.access == AccessRule::Open {
             return None;

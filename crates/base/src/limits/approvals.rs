@@ -1,6 +1,7 @@
 //! Requests that wait for approvals.
 
-/// In a request, the value `never` asks for a refusal instead of a wait. That refusal, and a wait, have `needed`.
+/// In a request, `ask` lets it wait, and `never` gets a refusal instead. By default only a read waits, because stock clients
+/// take the answer to a change for a success. That refusal, and a wait, have `needed`.
 pub const HEADER: &str = "x-holdfast-approval";
 
 /// Size of a waiting request's fields as JSON.

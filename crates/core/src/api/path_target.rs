@@ -8,9 +8,12 @@ use crate::request::plugin::PluginCall;
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::route::{AccessRule, Field, OperationSpec};
 use holdfast_backend::logical::{Operation, Request, Result};
-use holdfast_backend::policy::EndpointTerms;
-use holdfast_backend::policy::aliases::MountAliases;
+use holdfast_backend::policy::aliases::{MountAliases, find_denial};
+use holdfast_backend::policy::{Acl, AclRequest, EndpointTerms};
 use holdfast_backend::{Call, endpoint};
+use holdfast_base::records::namespace::NamespaceId;
+use holdfast_node::mounts::table::Mount;
+use holdfast_node::mounts::view::MountView;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -90,6 +93,36 @@ impl PathTarget {
             None => Ok(true),
         }
     }
+}
+
+/// Returns whether a rule denies another name of the stored object at the request's path. `rest` is that path within `mount`.
+pub(crate) async fn is_other_name_denied(
+    core: &Core,
+    txn: &mut BarrierTxn,
+    acl: &Acl,
+    (mount, rest): (&Mount, &str),
+    request: &Request,
+) -> Result<bool> {
+    if !acl.has_denials() {
+        return Ok(false);
+    }
+    let Request { operation, ref path, ref data, wrap_ttl, .. } = *request;
+    let txn = &mut *txn.enter(NamespaceId::new(mount.namespace));
+    if mount.path == "identity/" {
+        let Some(other) = identity::other_path(txn, rest).await? else { return Ok(false) };
+        let caseless = Vec::from_iter(3..=other.matches('/').count());
+        return Ok(find_denial(acl, operation, &other, &caseless, path).is_some());
+    }
+    let Some(backend) = core.mounts.backend(mount).filter(|it| !it.describe().path_aliases.is_empty()) else {
+        return Ok(false);
+    };
+    let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
+    let Some(names) = backend.object_names(rest, request, &mut view).await? else { return Ok(false) };
+    // The names include that of the request, whose own approvals are no denial.
+    let terms = EndpointTerms::new(path, None, None, None, &[]);
+    let factors = acl.factors(&AclRequest { operation, path, data, wrap_ttl }, &terms);
+    let approved = (!factors.is_empty()).then(|| acl.with_approval(&factors));
+    Ok(names.is_denied(approved.as_ref().unwrap_or(acl), &mount.path, operation))
 }
 
 /// Returns whether the object of a write exists, for an endpoint that distinguishes `create` and `update`.

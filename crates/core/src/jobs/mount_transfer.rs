@@ -3,7 +3,7 @@
 //! The request disables the source, and creates the target with a new UUID; the target serves nothing yet. The job waits
 //! for the source's leases and intents, which still change its data, and then copies the data. The mark keeps the source's
 //! data from deletion. The last commit removes the mark and opens the target. So no later request can make the move fail,
-//! and one that deletes the target has the same result as after the move.
+//! and one that deletes the target's namespace has the same result as after the move.
 
 use std::time::Duration;
 

@@ -190,8 +190,8 @@ impl AccessControl {
         if caller.entry.num_uses > 0 {
             return Err(refusal("so its token must not have a limited number of uses"));
         }
-        if asked.request.headers.get(HEADER).is_some_and(|value| value == "never") {
-            let error = Box::new(refusal("and its client does not ask for one"));
+        if !asked.request.headers.get(HEADER).map_or(!asked.operation.changes(), |value| value == "ask") {
+            let error = Box::new(refusal("and its client does not ask for one by the header X-Holdfast-Approval=ask"));
             return Err(Error::With { error, headers: vec![(HEADER, "needed".into())] });
         }
         Ok(Approval::Needed(conditions, factors.iter().map(|factor| factor.ttl).min().unwrap_or_default()))
@@ -271,9 +271,12 @@ impl Core {
         self.check_open_requests(unsealed, txn, &requester).await?;
         let limit = settings::get::<ApprovalSettings>(txn, ApprovalSettings::NAME).await?.unwrap_or_default().max_ttl;
         let ttl = ttl.min(self.settings.max_lease_ttl).min(if limit.is_zero() { ttl } else { limit });
+        // A batch token cannot be a parent. So the request ends at its expiry, or with its parent.
+        let end = caller.entry.expires.filter(|_| caller.entry.batch);
+        let ttl = end.map_or(ttl, |end| ttl.min(end.since(self.access.time.for_access()).max(Duration::from_secs(1))));
         let mut entry = self.wrapping_entry(unsealed, txn.namespace(), &request.path, ttl).await?;
         entry.path = format!("{TOKEN_PATH}{}", requester.entity_id);
-        entry.parent = (!caller.entry.batch).then_some(caller.hash);
+        entry.parent = if caller.entry.batch { caller.entry.parent } else { Some(caller.hash) };
         SourceEntities::of_new_token(caller, txn.namespace()).store_in(&mut entry);
         let (hash, info) = self.create_wrapping_token(unsealed, txn, &request.path, &entry).await?;
         let token = token_key(&info.token).encrypt(&self.runtime.entropy, &hash, caller.id.danger_expose());

@@ -108,7 +108,7 @@ impl Core {
         if is_new && barred::contains(txn, &mount.accessor, &alias.name).await? {
             tracing::warn!(
                 mount = mount.path.as_str(),
-                "the alias of a login has belonged to a disabled entity: the login is denied until an operator creates the alias"
+                "the alias of a login has belonged to a restricted entity: the login is denied until an operator creates the alias"
             );
             return Err(Error::denied());
         }

@@ -334,7 +334,10 @@ impl Transfer<'_> {
     fn allows(&self, operation: Operation, path: &str, data: &Value) -> bool {
         let empty = Map::new();
         let data = data.as_object().unwrap_or(&empty);
-        self.acl.check(&AclRequest { operation, path, data, wrap_ttl: None }).allowed
+        let request = AclRequest { operation, path, data, wrap_ttl: None };
+        let location = [self.source, self.destination].into_iter().find(|it| path.starts_with(it.mount));
+        let kv2_mount_bytes = location.filter(|it| it.is_versioned).map(|it| it.mount.len());
+        self.acl.check(&request).allowed && self.acl.secret_factors(&request, kv2_mount_bytes).is_empty()
     }
 
     fn require(&self, operation: Operation, path: String, data: Value) -> Result<()> {

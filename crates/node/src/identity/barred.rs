@@ -1,4 +1,4 @@
-//! Aliases that have left a disabled entity. A login would create a new entity for such a name, and so let its person in
+//! Aliases that have left a restricted entity. A login would create a new entity for such a name, and so let its person in
 //! again. Only an operator who creates the alias lifts that bar.
 
 use bytes::Bytes;
@@ -11,14 +11,18 @@ use holdfast_base::records::schema::{self, Kind};
 use holdfast_raft::barrier::{BarrierError, BarrierTxn};
 
 /// Older nodes would admit the login.
-const CLUSTER_VERSION: u32 = 8;
+pub const CLUSTER_VERSION: u32 = 8;
 
 /// Call this for an alias that its owner loses. It has an effect only if the owner is disabled.
 pub fn keep_disabled(txn: &mut BarrierTxn, owner: &Entity, lost: &Alias) {
     if owner.disabled {
-        txn.raw_txn().require_cluster_version(CLUSTER_VERSION);
-        txn.put(key(txn, &lost.mount_accessor, &lost.name), b"");
+        add(txn, lost);
     }
+}
+
+pub fn add(txn: &mut BarrierTxn, lost: &Alias) {
+    txn.raw_txn().require_cluster_version(CLUSTER_VERSION);
+    txn.put(key(txn, &lost.mount_accessor, &lost.name), b"");
 }
 
 pub fn lift(txn: &mut BarrierTxn, accessor: &str, name: &str) {

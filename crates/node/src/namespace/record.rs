@@ -68,6 +68,15 @@ impl NamespaceRecord {
         txn.put_record(keys::public_id(&self.public_id), &IndexedNumber(self.number));
     }
 
+    /// Makes the creations below this namespace conflict with each other, so that a later count holds at the commit. It
+    /// rewrites an index entry, because each request of the namespace has the record itself in its read set.
+    pub async fn exclude_other_creations(&self, txn: &mut BarrierTxn) -> Result<()> {
+        let key = keys::public_id(&self.public_id);
+        txn.get(&key).await?;
+        txn.put_record(key, &IndexedNumber(self.number));
+        Ok(())
+    }
+
     /// Replaces the record. Its numbers, ids and path must be unchanged.
     pub fn update(&self, txn: &mut impl RecordWriter) {
         txn.put_record(keys::record(self.id()), self);

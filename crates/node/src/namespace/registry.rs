@@ -158,7 +158,7 @@ impl Registry {
     }
 
     /// Returns the record for a new child, with a number and an id that are free at the commit of `txn`. They are
-    /// random, because creations that run at the same time would conflict on a counter.
+    /// random, because the creations of all tenants would conflict on a counter.
     ///
     /// # Errors
     /// 400 at a limit.

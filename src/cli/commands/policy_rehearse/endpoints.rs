@@ -17,6 +17,7 @@ pub(super) struct Endpoints {
 
 /// The row of one request.
 pub(super) struct LoggedEndpoint<'a> {
+    mount: &'a str,
     kind: &'a str,
     operation: Option<&'static OperationSpec>,
     contract: Option<EndpointContract>,
@@ -49,7 +50,7 @@ impl Endpoints {
             Some(backend) => MountAliases::new(mount, backend.describe().path_aliases),
             None => MountAliases::builtin(mount),
         };
-        LoggedEndpoint { kind, operation: operation.flatten(), contract, caseless, aliases }
+        LoggedEndpoint { mount, kind, operation: operation.flatten(), contract, caseless, aliases }
     }
 }
 
@@ -61,7 +62,7 @@ impl LoggedEndpoint<'_> {
     /// Returns the terms with the default settings of the mount, and other terms if a setting can change them. The log
     /// has neither the version of a KV mount nor `case_sensitive_names` of LDAP.
     pub fn terms(&self, path: &str) -> (EndpointTerms<'_>, Option<EndpointTerms<'_>>) {
-        let mount = |is_versioned_kv| Some(MountType { kind: self.kind, is_versioned_kv });
+        let mount = |is_versioned_kv| Some(MountType { path: self.mount, kind: self.kind, is_versioned_kv });
         let usual = EndpointTerms::new(path, self.operation, self.contract, mount(false), &self.caseless);
         let caseless = if self.kind == "ldap" { &[][..] } else { &self.caseless[..] };
         let other = EndpointTerms::new(path, self.operation, self.contract, mount(self.kind == "kv"), caseless);

@@ -5,6 +5,7 @@ use serde_json::json;
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::{alias_response, alias_to_json, optional_text, require_mount};
+use crate::api::references::policies::check_alias_rename;
 use crate::request::login::AliasCreator;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
@@ -97,8 +98,8 @@ pub(super) async fn write_alias(core: &Core, context: &mut EndpointContext<'_>) 
             )?;
         }
         if !super::is_same_alias(old, &alias) {
-            barred::keep_disabled(context.txn, owner, old);
-            warnings = super::lost_alias_warnings(&name, found);
+            Box::pin(check_alias_rename(core, context, old)).await?;
+            warnings.extend(super::bar_lost_alias(context, owner, old, &found));
         }
     }
     barred::lift(context.txn, &accessor, &alias.name);

@@ -18,7 +18,7 @@ use holdfast_backend::policy::name::normalize_list;
 use holdfast_base::limits;
 use holdfast_base::records::schema::Kind;
 use holdfast_node::identity::resolve::unique_entity_name;
-use holdfast_node::identity::{Alias, Entity, barred, check_metadata, pending_members, store, twins};
+use holdfast_node::identity::{Entity, barred, check_metadata, pending_members, store};
 
 /// Returns the entity that the request names.
 async fn requested_entity(context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Option<Entity>> {
@@ -73,7 +73,7 @@ pub(super) async fn write_entity(core: &Core, context: &mut EndpointContext<'_>,
     entity.disabled = context.request.flag("disabled")?.unwrap_or(entity.disabled);
     entity.updated = context.now;
     if let Some(old) = old.as_ref().filter(|old| old.disabled != entity.disabled || old.policies != entity.policies) {
-        Box::pin(check_twins(core, context, old, &entity)).await?;
+        Box::pin(super::twins::check_entity(core, context, old, &entity)).await?;
     }
     store::change_entity(context.txn, old.as_ref(), Some(&entity));
     Ok(match old {
@@ -84,35 +84,6 @@ pub(super) async fn write_entity(core: &Core, context: &mut EndpointContext<'_>,
         Some(_) => Response::empty(),
         None => Response::data(json!({ "id": entity.id, "name": entity.name, "aliases": null })),
     })
-}
-
-/// Refuses a new restriction that a twin would escape, until an operator has said that twins are different people.
-async fn check_twins(core: &Core, context: &mut EndpointContext<'_>, old: &Entity, new: &Entity) -> Result<()> {
-    let unsealed = context.unsealed;
-    for Alias { mount_accessor, name, .. } in &new.aliases {
-        let mut others = twins::entities(context.txn, mount_accessor, name).await?.unwrap_or_default();
-        others.retain(|other| other.id != new.id);
-        if others.is_empty() || twins::are_different_people(context.txn, mount_accessor).await? {
-            continue;
-        }
-        let (before, mut added) = (
-            core.entity_restrictions(unsealed, context.txn, old).await?,
-            core.entity_restrictions(unsealed, context.txn, new).await?,
-        );
-        added.retain(|restriction| !before.contains(restriction));
-        for other in others {
-            let kept = core.entity_restrictions(unsealed, context.txn, &other).await?;
-            if added.iter().any(|restriction| !kept.contains(restriction)) {
-                return Err(Error::invalid(format!(
-                    "an alias of the entity {} differs only in case, and would escape this restriction: merge the entities, or \
-                     confirm two people by writing mount_accessor={mount_accessor} ignore_case=false to \
-                     identity/entity-alias/matching",
-                    other.id
-                )));
-            }
-        }
-    }
-    Ok(())
 }
 
 pub(super) async fn read_entity(core: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
@@ -274,15 +245,16 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
     Ok(Response { warnings, ..Response::empty() })
 }
 
-/// The next login with a dropped alias gets a new entity, without the restrictions of `owner`.
+/// The next login with a dropped alias would get a new entity, without the restrictions of `owner`.
 async fn check_dropped_aliases(
     core: &Core,
-    context: &EndpointContext<'_>,
+    context: &mut EndpointContext<'_>,
     owner: &Entity,
     merged: &Entity,
 ) -> Result<Vec<String>> {
     let kept = BTreeSet::from_iter(merged.aliases.iter().map(|alias| &alias.id));
-    let Some(dropped) = owner.aliases.iter().find(|alias| !kept.contains(&alias.id)) else { return Ok(Vec::new()) };
+    let lost = Vec::from_iter(owner.aliases.iter().filter(|alias| !kept.contains(&alias.id)));
+    let Some(dropped) = lost.first() else { return Ok(Vec::new()) };
     if owner.disabled {
         return Err(Error::invalid(format!(
             "the entity {} is disabled, and its dropped alias {} could log in again: delete that user and its alias first",
@@ -291,7 +263,7 @@ async fn check_dropped_aliases(
     }
     let mut reads = core.state.begin_in(context.unsealed, context.namespace());
     let found = Box::pin(core.entity_restrictions(context.unsealed, &mut reads, owner)).await?;
-    Ok(super::lost_alias_warnings(&format!("entity {}", owner.id), found))
+    Ok(lost.into_iter().filter_map(|alias| super::bar_lost_alias(context, owner, alias, &found)).collect())
 }
 
 pub(super) async fn list_entities(core: &Core, context: &mut EndpointContext<'_>, by_name: bool) -> Result<Response> {

@@ -84,6 +84,7 @@ pub(super) async fn write_group(core: &Core, context: &mut EndpointContext<'_>, 
     if let Some(policies) = context.request.list("policies")? {
         group.policies = policies_to_store(&policies)?;
     }
+    Box::pin(super::twins::check_group(core, context, &group)).await?;
     apply_members(core, context, &mut group).await?;
     group.updated = context.now;
     store::change_group(context.txn, old.as_ref(), Some(&group));

@@ -9,6 +9,7 @@ pub mod oidc;
 pub(super) mod records;
 mod routes;
 mod temporary;
+mod twins;
 mod upper_members;
 
 use serde_json::{Value, json};
@@ -21,8 +22,9 @@ use holdfast_backend::logical::endpoint::EndpointInfo;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::policy::aliases::find_denial;
 use holdfast_backend::policy::name;
-use holdfast_node::identity::Alias;
 use holdfast_node::identity::alias::normalize_alias_name;
+use holdfast_node::identity::{Alias, Entity, barred, store};
+use holdfast_raft::barrier::BarrierTxn;
 
 /// The part of a request that names its entity or group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +52,19 @@ pub(crate) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
 /// Finds the endpoint for a path within the identity mount.
 pub(crate) fn find_endpoint(path: &str) -> Option<&'static Endpoint> {
     Endpoint::find(TABLES.iter().copied().flatten(), path).map(|(endpoint, _)| endpoint)
+}
+
+/// Returns the whole path by name of the entity or group at a path by id within the mount, and the reverse.
+pub(crate) async fn other_path(txn: &mut BarrierTxn, path: &str) -> Result<Option<String>> {
+    let parts = Vec::from_iter(path.splitn(3, '/'));
+    let other = match parts[..] {
+        ["entity", "id", id] => store::entity(txn, id).await?.map(|it| format!("entity/name/{}", it.name)),
+        ["entity", "name", name] => store::entity_by_name(txn, name).await?.map(|it| format!("entity/id/{}", it.id)),
+        ["group", "id", id] => store::group(txn, id).await?.map(|it| format!("group/name/{}", it.name)),
+        ["group", "name", name] => store::group_by_name(txn, name).await?.map(|it| format!("group/id/{}", it.id)),
+        _ => None,
+    };
+    Ok(other.map(|other| format!("identity/{other}")))
 }
 
 /// Refuses a request for an entity or group if a rule denies its path by id or its path by name. Only the stored object
@@ -97,7 +112,22 @@ fn is_same_alias(old: &Alias, new: &Alias) -> bool {
     old.mount_accessor == new.mount_accessor && name(old) == name(new)
 }
 
-/// Returns the warnings for an alias that gets another name or mount. A user who was renamed keeps its restrictions that way.
+/// Keeps a login with an alias that `owner` loses from getting a new entity without these restrictions. Returns the warning.
+fn bar_lost_alias(
+    context: &mut EndpointContext<'_>,
+    owner: &Entity,
+    lost: &Alias,
+    restrictions: &[Restriction],
+) -> Option<String> {
+    let restriction = restrictions.first()?;
+    barred::add(context.txn, lost);
+    Some(format!(
+        "The entity {} {restriction}. Logins with its former alias are denied until you create that alias.",
+        owner.id
+    ))
+}
+
+/// Returns the warnings for a group's alias that gets another name or mount, as it must after a rename at the provider.
 fn lost_alias_warnings(owner: &str, restrictions: Vec<Restriction>) -> Vec<String> {
     let warning =
         |restriction| format!("The {owner} {restriction}. Logins with its former alias no longer belong to it.");

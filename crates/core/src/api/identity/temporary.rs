@@ -70,7 +70,7 @@ async fn named_entity(context: &mut EndpointContext<'_>, name: &str) -> Result<E
     found.ok_or_else(|| Error::field("entity", "no entity of this namespace has this id or name"))
 }
 
-async fn grant(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn grant(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let group = requested_group(context).await?.ok_or_else(|| Error::invalid("no group has this name"))?;
     if group.external {
         return Err(Error::invalid("an auth method decides on the members of an external group"));
@@ -85,6 +85,7 @@ async fn grant(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> 
     let own = caller.identity.entity.as_ref().map(|own| own.record.id.clone());
     let name = context.request.text("entity")?.or(own).ok_or_else(|| Error::field("entity", "is missing"))?;
     let old = named_entity(context, &name).await?;
+    Box::pin(super::twins::check_member(core, context, &group.id, &old)).await?;
     let mut new = old.clone();
     new.temporary.retain(|it| it.group != group.id && it.expires > context.now);
     if new.temporary.len() >= PER_ENTITY_MAX || new.groups.len() + new.temporary.len() >= limits::GROUPS_OF_AN_ENTITY {

@@ -8,6 +8,7 @@ use serde_json::{Map, json};
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, serve, update};
 use crate::api::path_case;
+use crate::api::path_target::is_other_name_denied;
 use crate::request::authenticate::ValidToken;
 use crate::request::authorize::{merge_names, mount_aliases};
 use crate::request::source_entities::SourceEntities;
@@ -137,11 +138,13 @@ async fn build_response(
             false => core.access.acl_in(unsealed, own, &namespace, &policies, &identity).await?,
         };
         let router = core.mounts.table_of(unsealed, namespace.id()).await?;
-        let (caseless, aliases) = match router.route(path) {
+        let (caseless, aliases, has_denied_name) = match router.route(path) {
             Some((found, rest)) => {
                 let contract = path_case::find_contract(core, path, &found.record, rest);
                 let caseless = path_case::caseless_segments(&core.mounts, txn, contract, &found.record, rest).await?;
-                (caseless, mount_aliases(&core.mounts, &found.record))
+                let read = Request { operation: Operation::Read, ..Request::internal(path) };
+                let is_denied = Box::pin(is_other_name_denied(core, txn, &acl, (&found.record, rest), &read)).await?;
+                (caseless, mount_aliases(&core.mounts, &found.record), is_denied)
             }
             None => Default::default(),
         };
@@ -150,7 +153,9 @@ async fn build_response(
             None => lacks_second_factor(core, unsealed, &namespace, entry, &identity).await?,
         };
         refusals.insert(namespace.id().number(), is_refused);
-        let is_denied = is_refused || find_primary_denial(&acl, aliases, Operation::List, path, &caseless).is_some();
+        let is_denied = is_refused
+            || has_denied_name
+            || find_primary_denial(&acl, aliases, Operation::List, path, &caseless).is_some();
         let capabilities = if is_denied { Vec::new() } else { usable_capabilities(&acl, path, &caseless) };
         let capabilities = if capabilities.is_empty() { json!(["deny"]) } else { json!(capabilities) };
         if paths.len() == 1 {
@@ -167,7 +172,7 @@ fn usable_capabilities(acl: &Acl, path: &str, caseless: &[usize]) -> Vec<&'stati
     let (rules, spelled) = acl.ignoring_case(path, caseless);
     let mut names = rules.capabilities(&spelled);
     for operation in [Create, Delete, List, Patch, Read, Scan, Update] {
-        if let Some(rule) = find_ancestor_denial(acl, operation, path, caseless, false) {
+        if let Some(rule) = find_ancestor_denial(acl, operation, path, caseless, false, &|_| true) {
             let lost = Capability::for_operation(operation).map(Capability::name);
             names.retain(|name| Some(*name) != lost && !rule.capabilities.has(Capability::Deny));
         }

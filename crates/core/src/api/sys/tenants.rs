@@ -195,14 +195,14 @@ async fn delete_limits(core: &Core, context: &mut EndpointContext<'_>) -> Result
     Ok(Response::empty())
 }
 
-/// Refuses a new child of the request's namespace if its tenant has `max_namespaces`. Creations that run at the same time
-/// can exceed the limit by their number.
-pub(super) async fn check_namespace_count(core: &Core, context: &EndpointContext<'_>) -> Result<()> {
+/// Refuses a new child of the request's namespace if its tenant has `max_namespaces`.
+pub(super) async fn check_namespace_count(core: &Core, context: &mut EndpointContext<'_>) -> Result<()> {
     let Some(tenant) = context.authorized.namespace.tenant() else { return Ok(()) };
     let most = tenant.limits.namespaces;
     if context.authorized.caller()?.entry.is_root() {
         return Ok(());
     }
+    tenant.top.exclude_other_creations(context.txn).await?;
     if core.mounts.namespaces.of_tenant(context.unsealed, tenant).await?.len() > most {
         return Err(Error::invalid(format!("namespace quota exceeded: max_namespaces is {most}")));
     }

@@ -262,15 +262,18 @@ async fn run_and_audit(core: &Core, request: &Request, state: &mut RequestState)
 
 /// Repeats the request until an attempt has no conflict with other requests.
 async fn retry_on_conflict(core: &Core, request: &Request, state: &mut RequestState) -> Result<Response> {
-    let (mut conflicts, path) = (0, request.whole_path());
+    let (mut conflicts, whole) = (0, request.whole_path());
+    // The creations of a tenant's namespaces conflict with each other, so they share a queue.
+    let name = request.path.strip_prefix("sys/namespaces/").filter(|name| !name.contains('/'));
+    let path = &whole[..whole.len() - name.map_or(0, str::len)];
     let (mut line, retries) = (None, core.runtime.limits.conflict_retries);
     let writes = request.operation.writes() || request.operation == Operation::Delete;
     loop {
-        if line.is_none() && (writes || conflicts > 0) && core.traffic.conflicts.has_requests_for(&path) {
+        if line.is_none() && (writes || conflicts > 0) && core.traffic.conflicts.has_requests_for(path) {
             // The queue may wait for the tenant's database.
             tenants::take_request_share(core, state)?;
             // The future is boxed, because few requests need space for it.
-            Box::pin(core.traffic.conflicts.wait_for_queued(&path)).await;
+            Box::pin(core.traffic.conflicts.wait_for_queued(path)).await;
             state.record_time(core, RequestStep::Queue);
         }
         let outcome = with_reservations(pin!(run_attempt(core, request, state))).await;
@@ -290,7 +293,7 @@ async fn retry_on_conflict(core: &Core, request: &Request, state: &mut RequestSt
             Err(Error::Conflict) if conflicts < retries / 2 => {}
             Err(Error::Conflict) if line.is_none() => {
                 mark("conflicts-queue");
-                line = Some(Box::pin(core.traffic.conflicts.wait_for_turn(&path)).await);
+                line = Some(Box::pin(core.traffic.conflicts.wait_for_turn(path)).await);
                 state.record_time(core, RequestStep::Queue);
             }
             Err(Error::Conflict) if conflicts < 2 * retries => {}

@@ -68,13 +68,15 @@ async fn check_entity_not_denied(context: &mut EndpointContext<'_>, id: &str) ->
 pub(super) async fn destroy_secret(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (method, entity) = (context.request.required_text("method_id")?, context.request.required_text("entity_id")?);
     check_entity_not_denied(context, &entity).await?;
-    context.mount_view().delete(&secret_key(&method, &entity));
+    let place = secret_key(&method, &entity);
     // The secret is in the entity's namespace, which need not be that of the method.
-    if !core.mounts.namespaces.is_empty().await? && store::entity(context.txn, &entity).await?.is_none() {
-        let text =
-            "This namespace has no such entity. If another one has it, its secret still works: send the request there.";
-        return Ok(Response::empty().warn(text));
+    if !core.mounts.namespaces.is_empty().await?
+        && context.mount_view().get(&place).await?.is_none()
+        && store::entity(context.txn, &entity).await?.is_none()
+    {
+        return Err(Error::field("entity_id", "this namespace has no such entity: send the request to its namespace"));
     }
+    context.mount_view().delete(&place);
     Ok(Response::empty())
 }
 
@@ -262,6 +264,8 @@ pub(super) async fn write_enforcement(core: &Core, context: &mut EndpointContext
     if !context.namespace().is_root() {
         check_no_target_above(core, context, &one).await?;
     }
+    let old = all.get(context.param());
+    Box::pin(super::twins::check_enforcement(core, context, old, &one)).await?;
     let warnings = unknown_target_warnings(core, context, &one).await?;
     all.insert(context.param().to_string(), one);
     if all.len() > ENFORCEMENTS_MAX {

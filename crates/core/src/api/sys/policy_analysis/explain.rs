@@ -8,13 +8,13 @@ use super::viewer::{Subject, Viewer};
 use super::{Action, CREATE, RECOVER, UPDATE, WRITE, requested_path};
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
-use crate::api::path_target::PathTarget;
+use crate::api::path_target::{PathTarget, is_other_name_denied};
 use crate::request::authenticate::ValidToken;
 use crate::request::authorize::Caller;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::explanation::Reason;
 use holdfast_backend::policy::rule_set::{RuleQuery, SourceRule};
-use holdfast_backend::policy::{AclRequest, Policy, name};
+use holdfast_backend::policy::{Acl, AclRequest, Policy, name};
 use holdfast_backend::token::Entry;
 use holdfast_node::token_store;
 
@@ -42,7 +42,7 @@ pub(super) async fn explain(core: &Core, context: &mut EndpointContext<'_>) -> R
     let (mut inner, prefix) = viewer.follow(&path).await?;
     let target = inner.target_behind(&prefix, &path).await?;
     let (data, wrap_ttl) = (request.map("parameters")?.unwrap_or_default(), request.duration("wrap_ttl")?);
-    let explained = Request { data, wrap_ttl, ..Request::internal(&target.path) };
+    let explained = Request { operation: asked.operation, data, wrap_ttl, ..Request::internal(&target.path) };
     let token = find_token(&mut viewer, request, authorized.caller()?).await?;
 
     let mut warnings: Vec<String> = inner.path_warning(&target).await?.into_iter().collect();
@@ -83,6 +83,15 @@ pub(super) async fn explain(core: &Core, context: &mut EndpointContext<'_>) -> R
         // Callers can learn the decision about their own token by sending the request.
         true => token.is_caller.then(|| action.explain(&inner.acl, &question, &target).allowed),
     };
+    // With the patterns of a draft, the caller could guess the names of objects that it may not read.
+    let has_denied_name = match &target.routed {
+        Some(routed) if allowed == Some(true) && !is_open && request.field("draft").is_none() => {
+            let acl: &Acl = if subject.has_hidden_parts { &inner.acl } else { &rules.acl };
+            let object = (&*routed.mount, routed.rest.as_str());
+            Box::pin(is_other_name_denied(core, &mut inner.txn, acl, object, &explained)).await?
+        }
+        _ => false,
+    };
     if let Some(limits) = rules.acl.list_rules(&target.path).filter(|_| operation.lists() && explanation.allowed) {
         warnings.extend(limits.pagination_limit.map(|most| format!("The rule limits an answer to {most} names.")));
         if !limits.filters.is_empty() {
@@ -95,6 +104,8 @@ pub(super) async fn explain(core: &Core, context: &mut EndpointContext<'_>) -> R
             "entity_refused",
             "The entity is disabled, deleted or in too many groups, or the policies are too large.".into(),
         )
+    } else if has_denied_name {
+        (Reason::Denied.code(), "A rule denies another name or the id of this object.".into())
     } else if allowed.is_some_and(|allowed| allowed != explanation.allowed) {
         ("hidden", "A policy, entity or group that you may not read has decided.".into())
     } else {
@@ -112,7 +123,7 @@ pub(super) async fn explain(core: &Core, context: &mut EndpointContext<'_>) -> R
         (explanation.reason.code(), explanation.message())
     };
     let data = json!({
-        "allowed": allowed,
+        "allowed": allowed.map(|allowed| allowed && !has_denied_name),
         "complete": !subject.has_hidden_parts,
         "conditional": explanation.is_conditional && !deciding.is_empty(),
         "path": format!("{prefix}{}", target.path),
