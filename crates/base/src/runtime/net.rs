@@ -17,6 +17,9 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Io for T {}
 /// A connected stream.
 pub type Stream = Box<dyn Io>;
 
+/// Returns the number of written bytes that the peer's host has not acknowledged; `None` once the connection is gone.
+pub type AckGauge = Box<dyn FnMut() -> Option<usize> + Send>;
+
 /// The peer of an accepted stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Peer {
@@ -61,6 +64,11 @@ impl SocketFile {
 pub trait NetworkSource: Send + Sync + 'static {
     /// Connects to `host:port` (a name, an IPv4 address or an IPv6 address in brackets). The caller sets the deadline.
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Stream>>;
+    /// Like `connect`, with a gauge if the network has one.
+    fn connect_with_gauge(&self, address: String) -> BoxFuture<'static, io::Result<(Stream, Option<AckGauge>)>> {
+        let connecting = self.connect(address);
+        Box::pin(async move { Ok((connecting.await?, None)) })
+    }
     /// Returns the addresses of `host:port`. A simulation knows only those that the text contains.
     fn lookup(&self, address: String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
         let found = address.parse().map(|address| vec![address]);
@@ -166,6 +174,12 @@ impl Network {
     /// Connects to `host:port`. The call may block forever (a lost packet in a simulation), so set a deadline.
     pub async fn connect(&self, address: &str) -> io::Result<Stream> {
         self.0.connect(address.to_string()).await
+    }
+
+    /// Like [`Network::connect`], for a protocol without answers. A simulation has no gauge, and neither has a kernel
+    /// without socket diagnostics.
+    pub async fn connect_with_gauge(&self, address: &str) -> io::Result<(Stream, Option<AckGauge>)> {
+        self.0.connect_with_gauge(address.to_string()).await
     }
 
     /// Returns the addresses of `host:port`.

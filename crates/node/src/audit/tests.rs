@@ -453,6 +453,53 @@ async fn a_refusal_names_the_socket_and_the_reason() {
 }
 
 #[tokio::test]
+async fn a_silent_tcp_host_fails_its_device_and_gets_the_entries_later() {
+    use std::io::Read;
+    for ip in ["127.0.0.1:0", "[::1]:0"] {
+        let ip: std::net::SocketAddr = ip.parse().unwrap();
+        let bind = |socket: socket2::Socket| socket.bind(&ip.into()).map(|()| socket);
+        let bound = socket2::Socket::new(socket2::Domain::for_address(ip), socket2::Type::STREAM, None).and_then(bind);
+        if bound.is_err() && ip.is_ipv6() {
+            continue;
+        }
+        let (collector, runtime) = (bound.unwrap(), Runtime::real());
+        collector.listen(8).unwrap();
+        let address = collector.local_addr().unwrap().as_socket().unwrap().to_string();
+        let broker = Broker::new(runtime.clone(), Metrics::new(runtime.clock));
+        let device = device_spec("tcp/", "socket", &[("address", &address), ("write_timeout", "1s")]);
+        broker.set_devices(vec![device], &BTreeMap::new());
+        let is_served = async |number: u32| {
+            let request = Request { id: format!("id-{number}-"), ..request(json!({})) };
+            log(&broker, &request, Ok(&Response::empty())).await.is_ok()
+        };
+        assert!(is_served(0).await);
+        let (silent, _) = collector.accept().unwrap();
+        // This filter drops every packet.
+        silent.attach_filter(&[socket2::SockFilter::new(6, 0, 0, 0)]).unwrap();
+        let mut refused = 1;
+        while is_served(refused).await {
+            assert!(refused < 20, "the device still counts as working");
+            refused += 1;
+            // The length of the silence is tested.
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        assert!(!broker.can_audit());
+        silent.set_linger(Some(Duration::ZERO)).unwrap();
+        drop(silent);
+        wait_until(|| broker.can_audit()).await;
+        let (restarted, _) = collector.accept().unwrap();
+        restarted.set_nonblocking(true).unwrap();
+        let received = Mutex::new(String::new());
+        wait_until(|| {
+            let mut received = received.lock();
+            let _ = (&restarted).read_to_string(&mut received);
+            (1..refused).all(|number| received.contains(&format!("id-{number}-")))
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn udp_counts_only_alone_and_while_its_port_is_open() {
     let (folder, runtime) = (tempfile::tempdir().unwrap(), Runtime::real());
     let collector = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None).unwrap();

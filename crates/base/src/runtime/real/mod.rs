@@ -3,6 +3,8 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this module implements the replacements")]
 #![cfg_attr(madsim, allow(deprecated, reason = "compiled there and never used"))]
 
+#[cfg(not(madsim))]
+mod ack_gauge;
 mod clock;
 mod disk;
 mod host;

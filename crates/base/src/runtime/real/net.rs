@@ -15,7 +15,7 @@ use nix::sys::socket::SockaddrStorage;
 use super::resolver::resolve;
 use super::users::{resolve_group, resolve_user};
 #[cfg(not(madsim))]
-use crate::runtime::net::{DatagramSocket, DatagramSource};
+use crate::runtime::net::{AckGauge, DatagramSocket, DatagramSource};
 use crate::runtime::net::{Interface, Listener, ListenerSource, Network, NetworkSource, Peer, SocketFile, Stream};
 
 /// Returns the real sockets, or, if compiled for madsim, simulated ones.
@@ -37,13 +37,19 @@ impl NetworkSource for RealNetwork {
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Stream>> {
         Box::pin(async move {
             #[cfg(not(madsim))]
-            let stream = {
-                let addresses = resolve(address).await?;
-                crate::runtime::dial::connect_to_any(addresses, tokio::net::TcpStream::connect).await?
-            };
+            let stream = connect_tcp(address).await?;
             #[cfg(madsim)]
             let stream = tokio::net::TcpStream::connect(address).await?;
             Ok(Box::new(set_low_latency(stream)?) as Stream)
+        })
+    }
+
+    #[cfg(not(madsim))]
+    fn connect_with_gauge(&self, address: String) -> BoxFuture<'static, io::Result<(Stream, Option<AckGauge>)>> {
+        Box::pin(async move {
+            let stream = set_low_latency(connect_tcp(address).await?)?;
+            let gauge = super::ack_gauge::open(stream.local_addr()?, stream.peer_addr()?);
+            Ok((Box::new(stream) as Stream, gauge))
         })
     }
 
@@ -161,6 +167,11 @@ fn default_interfaces() -> Vec<String> {
     let v6 = v6.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let v6 = v6.filter(|words| words.get(1) == Some(&"00")).filter_map(|words| words.last().copied());
     v4.chain(v6).filter(|name| *name != "lo").map(String::from).collect()
+}
+
+#[cfg(not(madsim))]
+async fn connect_tcp(address: String) -> io::Result<tokio::net::TcpStream> {
+    crate::runtime::dial::connect_to_any(resolve(address).await?, tokio::net::TcpStream::connect).await
 }
 
 /// Sends small messages at once. On a slow line they also do not wait behind megabytes in the kernel.

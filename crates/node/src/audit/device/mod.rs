@@ -7,6 +7,7 @@ mod queue;
 mod sink;
 mod socket;
 mod syslog;
+mod unacknowledged;
 mod writer;
 
 use std::sync::Arc;

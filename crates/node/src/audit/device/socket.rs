@@ -10,8 +10,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Notify;
 
 use super::pieces::{PIECE_BYTES, concat_lines, is_too_long, report_piece};
+use super::unacknowledged::{GAUGE_PAUSE, Unacknowledged};
 use crate::audit::options::TlsTarget;
-use holdfast_base::runtime::net::{DatagramSocket, Stream};
+use holdfast_base::runtime::net::{AckGauge, DatagramSocket, Stream};
 use holdfast_base::runtime::{Network, Runtime};
 use holdfast_outbound::tls::{self, TlsFiles};
 
@@ -46,9 +47,14 @@ pub(super) struct Socket {
     is_untried: bool,
     /// Time for which a doubtful connection must stay open before it gets lines.
     probation: Duration,
+    write_timeout: Duration,
+    unacknowledged: Box<Unacknowledged>,
 }
 
 const PROBATION: Duration = Duration::from_millis(250);
+
+/// Time after two deadlines for which a silent connection is kept. A new one may then reach another host.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 impl Socket {
     pub(super) fn new(runtime: Runtime, address: Address, write_timeout: Duration) -> Socket {
@@ -61,6 +67,8 @@ impl Socket {
             was_closed: false,
             is_untried: false,
             probation,
+            write_timeout,
+            unacknowledged: Box::new(Unacknowledged::new()),
         }
     }
 
@@ -79,11 +87,27 @@ impl Socket {
         }
     }
 
+    /// Returns the lines that ended connections may not have delivered, and the number of such lines that are given up.
+    pub(super) fn take_undelivered(&mut self) -> (Vec<Bytes>, usize) {
+        if self.connection.is_none() {
+            self.unacknowledged.replace_gauge(None);
+        }
+        self.unacknowledged.take_orphans()
+    }
+
+    /// Waits while the receiver's host does not acknowledge earlier lines, so that the caller's deadline covers them.
     pub(super) async fn connect(&mut self) -> io::Result<()> {
-        if let Some(Connection::Stream(stream)) = &mut self.connection
-            && is_closed_by_peer(stream)
-        {
-            (self.connection, self.was_closed) = (None, true);
+        while let Some(Connection::Stream(stream)) = &mut self.connection {
+            let silence = self.unacknowledged.silence();
+            if is_closed_by_peer(stream) {
+                (self.connection, self.was_closed) = (None, true);
+            } else if silence <= self.write_timeout / 4 {
+                break;
+            } else if silence > self.write_timeout.saturating_mul(2).saturating_add(SILENCE_MAX) {
+                self.connection = None;
+            } else {
+                tokio::time::sleep(GAUGE_PAUSE).await;
+            }
         }
         if self.connection.is_none() {
             let mut connection = self.open().await?;
@@ -103,9 +127,13 @@ impl Socket {
 
     async fn open(&mut self) -> io::Result<Connection> {
         let net = &self.runtime.net;
+        let watch = |(stream, gauge)| {
+            self.unacknowledged.replace_gauge(gauge);
+            Connection::Stream(stream)
+        };
         let opened = match &self.address {
-            Address::Tcp(address) => net.connect(address).await.map(Connection::Stream),
-            Address::Tls(address, target) => connect_tls(&self.runtime, address, target).await.map(Connection::Stream),
+            Address::Tcp(address) => net.connect_with_gauge(address).await.map(watch),
+            Address::Tls(address, target) => connect_tls(&self.runtime, address, target).await.map(watch),
             Address::Udp(address) => net.connect_datagram(address).await.map(Connection::Datagrams),
             Address::Unix(paths) => return connect_unix(net, paths).await,
         };
@@ -149,6 +177,7 @@ impl Socket {
                     report_piece(piece, progress);
                 }
                 stream.flush().await?;
+                self.unacknowledged.add(lines);
                 *sent += lines.len();
             }
             Connection::Datagrams(datagrams) => {
@@ -173,7 +202,7 @@ fn add_address(address: &str, error: &io::Error) -> io::Error {
 }
 
 /// Connects with TLS. Reads the certificate files each time, because they may have been replaced.
-async fn connect_tls(runtime: &Runtime, address: &str, target: &TlsTarget) -> io::Result<Stream> {
+async fn connect_tls(runtime: &Runtime, address: &str, target: &TlsTarget) -> io::Result<(Stream, Option<AckGauge>)> {
     let files = TlsFiles {
         ca_cert: target.ca_file.clone(),
         ca_cert_bytes: target.ca_pem.clone().map(String::into_bytes),
@@ -184,7 +213,8 @@ async fn connect_tls(runtime: &Runtime, address: &str, target: &TlsTarget) -> io
     let config = tls::build_config(runtime, &files).await.map_err(io::Error::other)?;
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     let name = target.server_name.as_deref().unwrap_or(host);
-    tls::connect(config, name, runtime.net.connect(address).await?).await.map_err(io::Error::other)
+    let (stream, gauge) = runtime.net.connect_with_gauge(address).await?;
+    Ok((tls::connect(config, name, stream).await.map_err(io::Error::other)?, gauge))
 }
 
 /// Connects to the first socket that accepts datagrams or a connection. The error has the reason for each path.

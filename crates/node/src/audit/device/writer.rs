@@ -73,7 +73,8 @@ impl Writer {
                     self.sink.reopen();
                 }
                 let check = Some(self.shared.lock().checks_asked).filter(|asked| *asked > last_check);
-                let batch = self.take_batch();
+                let mut batch = self.take_batch();
+                self.prepend_undelivered(&mut batch);
                 if batch.is_empty() && check.is_none() {
                     break;
                 }
@@ -119,6 +120,15 @@ impl Writer {
             batch.push(QueuedLine { text, ack: None, owner: Owner::Root, is_in_reserve: false });
         }
         batch
+    }
+
+    /// Adds the lines that a socket has to send again, and counts those that it has lost.
+    fn prepend_undelivered(&mut self, batch: &mut Vec<QueuedLine>) {
+        let Sink::Socket(socket, _) = &mut self.sink else { return };
+        let (lines, lost) = socket.take_undelivered();
+        (0..lost).for_each(|_| self.shared.count_lost_entry(&mut self.shared.lock()));
+        let to_line = |text| QueuedLine { text, ack: None, owner: Owner::Root, is_in_reserve: false };
+        batch.splice(0..0, lines.into_iter().map(to_line));
     }
 
     /// Writes entries, and retries until each is written, or has turned out to be too long for the receiver.
@@ -194,6 +204,7 @@ impl Writer {
                     }
                     let pause = self.backoff_after(&error);
                     self.wait_before_retry(pause).await;
+                    self.prepend_undelivered(&mut batch);
                     is_retry = true;
                 }
             }
