@@ -5,9 +5,10 @@ use std::time::Duration;
 use crate::Core;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::revocations::PrefixRevocation;
-use holdfast_backend::logical::Result;
+use holdfast_backend::logical::{Response, Result};
 use holdfast_backend::token::Entry;
 use holdfast_node::identity::{Entity, barred, store};
+use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 
 /// Begins the accessors of the mounts that return [`holdfast_backend::Effect::DeleteUser`].
@@ -17,23 +18,37 @@ const OWN_USERS: &str = "auth_userpass_";
 const LOGIN_TIME: Duration = Duration::from_secs(1);
 
 impl Core {
+    /// A later user of the same name may be the same person or another one. So it gets none of the entity's permissions,
+    /// and escapes none of its restrictions.
     pub(super) async fn end_user(
         &self,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         authorized: &AuthorizedRequest,
         alias: &str,
         login_path: &str,
-    ) -> Result<()> {
+    ) -> Result<Response> {
         let AuthorizedRequest { namespace, mount, .. } = authorized;
         let mark = PrefixRevocation::new(format!("{}{login_path}/", mount.path), self.access.time.for_revocation());
         mark.begin(txn, namespace, &self.runtime.entropy.uuid()).await?;
-        barred::lift(txn, &mount.accessor, alias);
-        if let Some(entity) = store::entity_by_alias(txn, &mount.accessor, alias).await? {
-            let mut without = Entity { updated: self.access.time.for_access(), ..entity.clone() };
-            without.aliases.retain(|own| own.mount_accessor != mount.accessor);
-            store::change_entity(txn, Some(&entity), Some(&without));
+        let mut response = Response::empty();
+        let Some(entity) = store::entity_by_alias(txn, &mount.accessor, alias).await? else { return Ok(response) };
+        let restrictions =
+            self.entity_restrictions(unsealed, &mut self.state.begin_in(unsealed, txn.namespace()), &entity).await?;
+        if let Some((restriction, lost)) = restrictions.first().zip(entity.alias_at(&mount.accessor)) {
+            let reason = format!("The entity {} {restriction}.", entity.id);
+            if self.raft.cluster_version() < barred::CLUSTER_VERSION {
+                return Ok(response
+                    .warn(format!("{reason} It keeps the user's alias: delete the user again after the upgrade.")));
+            }
+            barred::add(txn, lost);
+            response =
+                response.warn(format!("{reason} A new user of this name cannot log in until you create its alias."));
         }
-        Ok(())
+        let mut without = Entity { updated: self.access.time.for_access(), ..entity.clone() };
+        without.aliases.retain(|own| own.mount_accessor != mount.accessor);
+        store::change_entity(txn, Some(&entity), Some(&without));
+        Ok(response)
     }
 }
 

@@ -237,7 +237,7 @@ impl Dispatch<'_> {
                 Box::pin(core.log_in(unsealed, self.txn, mount, request, *login)).await
             }
             Effect::DeleteUser { alias, login_path } => {
-                Box::pin(core.end_user(self.txn, authorized, &alias, &login_path)).await.map(|()| Response::empty())
+                Box::pin(core.end_user(unsealed, self.txn, authorized, &alias, &login_path)).await
             }
             Effect::Lease(response, lease) => {
                 core.check_new_lease(unsealed, request, authorized).await?;
