@@ -68,7 +68,7 @@ fn run_with(args: &mut dyn Iterator<Item = OsString>) -> ExitCode {
         Ok(line) => line,
         Err(Usage::Help(path)) => {
             output::print_line(&help::command_help(&path, &brand));
-            return ExitCode::SUCCESS;
+            return ExitCode::from(output::exit_code(0));
         }
         Err(Usage::Incomplete { path, unknown }) => {
             output::print_error(&help::incomplete_command_help(&path, unknown.as_deref(), &brand));
@@ -96,7 +96,7 @@ fn block_on(work: impl Future<Output = u8>) -> ExitCode {
     let code = runtime.block_on(work);
     // A read of standard input or a DNS look-up that is still running must not delay the exit.
     runtime.shutdown_background();
-    ExitCode::from(code)
+    ExitCode::from(output::exit_code(code))
 }
 
 async fn run_client(brand: Brand, env: Env, global: context::GlobalFlags, command: ProgramCommand) -> u8 {

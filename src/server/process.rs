@@ -79,6 +79,7 @@ fn load_and_confine(args: &ServerArgs) -> Result<Config, String> {
     let tokio =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
     let read = tokio.block_on(async {
+        drop(install_signal_handlers()?);
         let runtime = Runtime::real();
         let config = load(args, &runtime).await?;
         let places = match args.dev {

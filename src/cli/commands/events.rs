@@ -1,11 +1,10 @@
 //! `events subscribe`: prints changes of secrets as they happen.
 
-use std::io::Write;
 use std::time::Duration;
 
 use super::exact_args;
 use crate::cli::context::Context;
-use crate::cli::{Failure, Outcome};
+use crate::cli::{Failure, Outcome, output};
 use crate::client::ApiRequest;
 
 /// A node without a quorum closes its subscriptions before this time.
@@ -39,7 +38,7 @@ pub async fn run(context: &Context, Events::Subscribe(args): Events) -> Outcome 
     request.query.extend(args.namespaces.into_iter().map(|pattern| ("namespaces".into(), pattern)));
     let client = context.client().await?;
     context.check_dry_run(&client, &request)?;
-    let print = |event: Option<&str>| event.is_none_or(|event| writeln!(std::io::stdout(), "{event}").is_ok());
+    let print = |event: Option<&str>| event.is_none_or(|event| output::print_bytes(format!("{event}\n").as_bytes()));
     let limit = args.timeout.filter(|limit| !limit.is_zero()).unwrap_or(Duration::MAX);
     match tokio::time::timeout(limit, client.subscribe(request, SILENCE, print)).await {
         Ok(Err(error)) => Err(Failure::local(format!("Error in the subscription: {error}"))),

@@ -108,6 +108,7 @@ async fn create_local_token(context: &Context, args: &GenerateRoot) -> Outcome {
     let body = context.send(&client, request).await.map_err(failed)?.body.unwrap_or_default();
     let token = body["data"]["encrypted_token"].as_str().and_then(|encrypted| decrypt_token(&seal_key, encrypted));
     let token = token.ok_or_else(|| failed(Failure::server("the response has no token for this seal")))?;
+    output::fall_back_to_stderr();
     print_token(context, token.danger_expose_text())
 }
 
@@ -250,6 +251,9 @@ fn print_status(context: &Context, status: &Map<String, Value>) -> Outcome {
     });
     let of = |(key, none): (&String, &Value)| (key.clone(), status.get(key).unwrap_or(none).clone());
     let status: Map<String, Value> = none.as_object().into_iter().flatten().map(of).collect();
+    if ["otp", "encoded_token", "encoded_root_token"].iter().any(|key| status[*key] != "") {
+        output::fall_back_to_stderr();
+    }
     if let Some(name) = context.field() {
         return output::print_field(context, status.get(name).cloned(), name, "answer");
     }

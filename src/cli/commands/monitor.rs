@@ -1,8 +1,6 @@
-use std::io::Write;
-
 use super::exact_args;
 use crate::cli::context::Context;
-use crate::cli::{EXIT_LOCAL, Failure, Outcome};
+use crate::cli::{EXIT_LOCAL, Failure, Outcome, output};
 use crate::client::ApiRequest;
 
 #[derive(Debug, clap::Args)]
@@ -24,11 +22,7 @@ pub async fn run(context: &Context, monitor: Monitor) -> Outcome {
     let format = check_one_of("format", monitor.log_format, &["standard", "json"])?;
     let client = context.client().await?;
     let request = ApiRequest::get("sys/monitor").query("log_format", format).query("log_level", level);
-    let print = |part: &[u8]| {
-        let mut stdout = std::io::stdout().lock();
-        stdout.write_all(part).and_then(|()| stdout.flush()).is_ok()
-    };
-    let followed = context.send_streaming(&client, request, print).await;
+    let followed = context.send_streaming(&client, request, output::print_bytes).await;
     followed.map_err(|failure| failure.context("Error starting monitor").with_exit_code(EXIT_LOCAL))?;
     Ok(0)
 }

@@ -175,6 +175,7 @@ async fn init(context: &Context, init: Init) -> Outcome {
     let answer: Result<InitResponse, Failure> =
         context.send_and_parse(&client, ApiRequest::put("sys/init", body)).await;
     let answer = answer.map_err(|failure| failure.context("Error initializing"))?;
+    output::fall_back_to_stderr();
     if context.format != Format::Table {
         return output::print_structured(context, &init_json(&request, &answer));
     }

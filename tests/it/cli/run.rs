@@ -94,6 +94,42 @@ fn an_exported_file_is_read_back_and_runs_nothing() {
 }
 
 #[test]
+fn output_on_a_full_disk_fails_and_keys_go_to_standard_error() {
+    let keys = r#"{"keys":["00"],"keys_base64":["the-share"],"root_token":"the-token"}"#;
+    for (line, answers, expected) in [
+        ("read -field=a kv/a", vec![(200, r#"{"data":{"a":"the-share"}}"#)], false),
+        ("operator init -format=json", vec![(404, "{}"), (200, keys)], true),
+    ] {
+        let server = crate::support::mock_server::MockServer::start(&answers);
+        let mut command = Command::new(crate::support::tested_program());
+        command
+            .args(line.split(' '))
+            .env_clear()
+            .envs(crate::support::NO_METADATA)
+            .env("VAULT_ADDR", &server.address)
+            .env("VAULT_TOKEN", "t");
+        let done = command.stdout(std::fs::File::create("/dev/full").expect("a device")).output().expect("it runs");
+        let said = String::from_utf8_lossy(&done.stderr);
+        assert_contains_all(&said, &["Error writing the output"]);
+        assert_eq!((done.status.code(), said.contains("the-share")), (Some(1), expected), "{said}");
+    }
+}
+
+#[test]
+fn a_sighup_does_not_end_a_server_that_reads_its_configuration() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let pipe = folder.path().join("config.hcl");
+    output(Command::new("mkfifo").arg(&pipe));
+    let mut command = Command::new(crate::support::tested_program());
+    let mut server = command.args(["server", "-config"]).arg(&pipe).spawn().expect("it runs");
+    // This waits until the server has opened the pipe.
+    let config = std::fs::File::create(&pipe).expect("a pipe");
+    output(Command::new("sh").args(["-c", &format!("kill -HUP {}", server.id())]));
+    drop(config);
+    assert_eq!(server.wait().expect("it ends").code(), Some(1), "the empty configuration ends it");
+}
+
+#[test]
 fn nothing_starts_without_all_of_its_variables() {
     let cluster = Cluster::start_ready(1);
     let user = User::of(&cluster);
