@@ -186,6 +186,9 @@ fn rewrite_flag(
         None if optional => return Ok(Some(format!("--{long}"))),
         None => rest.next().ok_or_else(|| format!("flag needs an argument: -{name}"))?,
     };
+    if value.trim().is_empty() && NEEDS_VALUE.contains(&(command.get_name(), long)) {
+        return Err(format!("flag needs an argument: -{name} is empty"));
+    }
     let is_unset = value.is_empty() && matches!(arg.get_action(), ArgAction::Set) && !MAY_BE_EMPTY.contains(&long);
     // A unit file may leave this variable empty on purpose.
     if is_unset && long == "restore" {
@@ -211,6 +214,18 @@ const MAY_BE_EMPTY: &[&str] = &[
     "snapshot-id",
     "to-version",
     "token",
+];
+
+/// Commands with a flag whose absence grants more, checks less or selects other data. The flags of Vault's client are not
+/// here, because its scripts may leave them empty.
+const NEEDS_VALUE: &[(&str, &str)] = &[
+    ("grant", "ttl"),
+    ("load", "time"),
+    ("recover", "at"),
+    ("restore", "at"),
+    ("rollback", "version"),
+    ("verify", "key"),
+    ("write", "ttl"),
 ];
 
 /// Finds the flag of a command by name or alias.
@@ -333,6 +348,21 @@ mod tests {
         assert_eq!(failed("token create -ttl=foo"), text);
         let text = "invalid value \"x\" for flag -cas: strconv.ParseInt: parsing \"x\": invalid syntax";
         assert_eq!(failed("kv put -cas=x a b=c"), text);
+    }
+
+    #[test]
+    fn an_empty_flag_lifts_no_restriction() {
+        for line in [
+            "policy write -ttl= a p.hcl",
+            "policy rollback -version= a",
+            "access grant -ttl= oncall",
+            "audit verify -key= a.log",
+            "recover -at= kv/a",
+            "operator raft snapshot load -time=",
+            "operator raft snapshot restore -at=",
+        ] {
+            assert!(rewrite_line(line).contains("is empty"), "{line}");
+        }
     }
 
     #[test]

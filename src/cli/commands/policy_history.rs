@@ -138,16 +138,17 @@ pub async fn rollback(context: &Context, args: RollbackArgs) -> Outcome {
             "Version {number} is a deletion: choose another with -version, or use `policy delete`"
         )));
     }
-    // A rollback makes no policy permanent, and lets no permanent one expire.
-    if let Some(present) = &present {
-        wanted["expiration"] = present.get("expiration").cloned().unwrap_or_else(|| "".into());
+    // A rollback makes no policy permanent, and extends none.
+    if let Some(expiration) = present.as_ref().and_then(|present| present.get("expiration")) {
+        wanted["expiration"] = expiration.clone();
     }
     let last = history.version(latest).await?;
     print_difference(context, &last, &wanted)?;
     if args.dry_run {
         return Ok(0);
     }
-    let mut body = Value::from_iter(SETTINGS.into_iter().chain(["policy"]).map(|field| (field, wanted[field].clone())));
+    let settings = SETTINGS.into_iter().filter(|field| wanted[*field] != "");
+    let mut body = Value::from_iter(settings.chain(["policy"]).map(|field| (field, wanted[field].clone())));
     body["cas"] = present.as_ref().map_or((-1).into(), |present| present["version"].clone());
     body["cas_required"] = (present.unwrap_or(last)["cas_required"] == true).into();
     let written = context.write(&history.client, ApiRequest::put(path, body)).await;
