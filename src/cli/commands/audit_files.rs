@@ -1,8 +1,9 @@
 //! Reads the files of audit logs, also rotated and compressed ones.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use flate2::write::MultiGzDecoder;
 
@@ -11,13 +12,17 @@ use holdfast_base::runtime::Disk;
 use holdfast_base::runtime::disk::{File, FileOptions};
 
 /// Adds the rotated files of each log, oldest first: `audit.log.2.gz`, `audit.log-20260323`, `audit.log.1`,
-/// `audit.log`.
+/// `audit.log`. Returns each file once, even if `audit.log*` has named the rotated ones too.
 pub async fn with_archives(disk: &Disk, files: &[String]) -> Vec<PathBuf> {
-    let mut all = Vec::new();
+    let plain = |path: &Path| PathBuf::from_iter(path.components().filter(|part| *part != Component::CurDir));
+    let mut logs = Vec::new();
     for file in files {
-        all.extend(find_archives(disk, Path::new(file)).await);
+        logs.push(find_archives(disk, Path::new(file)).await);
     }
-    all
+    let archives = BTreeSet::from_iter(logs.iter().flat_map(|log| log.iter().rev().skip(1)).map(|path| plain(path)));
+    logs.retain(|log| log.last().is_some_and(|named| !archives.contains(&plain(named))));
+    let mut seen = BTreeSet::new();
+    logs.into_iter().flatten().filter(|path| seen.insert(plain(path))).collect()
 }
 
 async fn find_archives(disk: &Disk, file: &Path) -> Vec<PathBuf> {
@@ -173,6 +178,9 @@ mod tests {
             for_each_line(&disk, &file, &Progress::default(), |line| read.extend_from_slice(line)).await.unwrap();
         }
         assert_eq!(read, b"1\n2\n3\n4\n5\n6");
+        let named = ["audit.log.2.gz", "audit.log", "audit.log.10", "audit.log"];
+        let named = named.map(|name| folder.path().join(name).display().to_string());
+        assert_eq!(with_archives(&disk, &named).await, with_archives(&disk, &named[1..2]).await);
     }
 
     #[tokio::test]
