@@ -1,0 +1,5 @@
+# A user who has logged in once.
+develop
+vault auth enable userpass
+vault write auth/userpass/users/ann password="$TYPED"
+vault write auth/userpass/login/ann password="$TYPED"
