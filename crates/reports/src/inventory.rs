@@ -14,6 +14,7 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_core::api::sys::policy_analysis::Viewer;
 use holdfast_core::request::uses::ObjectId;
 use holdfast_kv::kv2::transfer::Location;
+use holdfast_node::lease;
 use holdfast_node::mounts::table::{Mount, MountClass};
 use holdfast_node::mounts::view::MountView;
 use holdfast_node::state::policies;
@@ -25,6 +26,8 @@ pub(crate) enum Source {
     Policies,
     TokenRoles,
     Tokens,
+    /// The leases that name entities.
+    BatchLeases,
     Secrets(Arc<Mount>),
     /// The folder of the records, and their path in the mount.
     Roles(Arc<Mount>, &'static str, &'static str),
@@ -46,6 +49,8 @@ pub(crate) struct Item {
     /// The path and the fields of the write that ends it.
     pub revocation: Option<(String, Value)>,
     pub token: Option<(Hash, Entry)>,
+    /// See [`lease::Lease::entities`].
+    pub entities: Vec<String>,
 }
 
 #[derive(Default)]
@@ -60,7 +65,12 @@ pub(crate) struct Step {
 
 /// Returns the sources of the viewer's namespace by names whose order stays when mounts come and go.
 pub(crate) async fn sources(viewer: &Viewer<'_>) -> Result<BTreeMap<String, Source>> {
-    let own = [("\0policies", Source::Policies), ("\0token roles", Source::TokenRoles), ("\0tokens", Source::Tokens)];
+    let own = [
+        ("\0leases", Source::BatchLeases),
+        ("\0policies", Source::Policies),
+        ("\0token roles", Source::TokenRoles),
+        ("\0tokens", Source::Tokens),
+    ];
     let mut all = BTreeMap::from(own.map(|(name, source)| (name.to_string(), source)));
     let router = viewer.core.mounts.table_of(viewer.unsealed, viewer.txn.namespace()).await?;
     for mount in router.all(MountClass::Secret).chain(router.all(MountClass::Auth)).map(|found| &found.record) {
@@ -84,7 +94,7 @@ impl Source {
     pub fn mount(&self) -> Option<&Mount> {
         match self {
             Source::Secrets(mount) | Source::Roles(mount, ..) | Source::Credentials(mount, _) => Some(mount),
-            Source::Policies | Source::TokenRoles | Source::Tokens => None,
+            Source::Policies | Source::TokenRoles | Source::Tokens | Source::BatchLeases => None,
         }
     }
 
@@ -101,6 +111,7 @@ impl Source {
             Source::Policies => read_policies(viewer, after).await?,
             Source::TokenRoles => read_token_roles(viewer, after).await?,
             Source::Tokens => return read_tokens(viewer, after, is_wanted).await,
+            Source::BatchLeases => return read_batch_leases(viewer, after, is_wanted).await,
             Source::Secrets(mount) => read_secrets(viewer, mount, after).await?,
             Source::Roles(mount, folder, path) => read_roles(viewer, mount, (folder, path), after).await?,
             Source::Credentials(mount, source) => read_credentials(viewer, mount, source, after).await?,
@@ -227,12 +238,36 @@ async fn read_tokens(
             creator: entry.creator.clone(),
             revocation: Some(("auth/token/revoke-accessor".into(), fields.clone())),
             token: Some((hash, entry)),
+            ..Item::default()
         };
         if !is_wanted(&item) || !core.access.is_valid_token(unsealed, &mut viewer.txn, &hash).await? {
             continue;
         }
         let data = fields.as_object().cloned().unwrap_or_else(Map::new);
         match viewer.may_send(Operation::Update, "auth/token/lookup-accessor", &data).await? {
+            true => step.items.push(item),
+            false => step.has_hidden_parts = true,
+        }
+    }
+    Ok(step)
+}
+
+async fn read_batch_leases(
+    viewer: &mut Viewer<'_>,
+    after: &[u8],
+    is_wanted: &(dyn Fn(&Item) -> bool + Sync),
+) -> Result<Step> {
+    let (ids, mut step) = Step::of_keys(viewer, &lease::keys::record_key(""), after).await?;
+    viewer.txn.prefetch(ids.iter().map(|id| lease::keys::record_key(id)).collect()).await?;
+    for id in ids {
+        let Some(found) = lease::store::get(&mut viewer.txn, &id).await? else { continue };
+        let folder = format!("sys/leases/lookup/{}/", lease::path_of(&id));
+        let revocation = Some(("sys/leases/revoke".into(), json!({ "lease_id": id })));
+        let item = Item { kind: "lease", name: id, revocation, entities: found.entities, ..Item::default() };
+        if !is_wanted(&item) {
+            continue;
+        }
+        match viewer.may_list(&folder).await? {
             true => step.items.push(item),
             false => step.has_hidden_parts = true,
         }

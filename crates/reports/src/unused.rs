@@ -28,7 +28,9 @@ pub(crate) async fn report(core: &Core, context: &mut EndpointContext<'_>) -> Re
     let is_idle = |day: Option<Day>| day < Some(day_of(start));
     while let Some(mut viewer) = walk.enter().await? {
         let namespace = viewer.namespace();
-        for source in walk.sources(&viewer, |source| !matches!(source, Source::Credentials(..))).await? {
+        for source in
+            walk.sources(&viewer, |source| !matches!(source, Source::Credentials(..) | Source::BatchLeases)).await?
+        {
             let is_old = |item: &Item| is_idle(item.fresh_at.map(day_of));
             while let Some(items) = walk.step(&mut viewer, &source, &is_old).await? {
                 let copy = source.1.mount().map(|mount| ObjectId::of_copied_mount(&mount.uuid));

@@ -17,6 +17,10 @@ use holdfast_raft::barrier::cipher::Key;
 const PAGE_WORK: usize = 5000;
 const NAMESPACE_WORK: usize = 20;
 
+/// A position must fit into a URL. So a page grows up to this factor before it ends behind a longer name than this.
+const LONG_NAME_FACTOR: usize = 4;
+const LONG_NAME_BYTES: usize = 1024;
+
 /// Where the next page begins. Clients get it encrypted, because it may name an object that they must not see.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Position<T> {
@@ -89,7 +93,12 @@ impl<'a, T: Default + Serialize + DeserializeOwned> Walk<'a, T> {
     }
 
     pub fn is_full(&self) -> bool {
-        self.work >= PAGE_WORK || self.bytes >= PAGE_BYTES
+        let factor = if self.position.after.len() > LONG_NAME_BYTES { LONG_NAME_FACTOR } else { 1 };
+        self.work >= factor * PAGE_WORK || self.bytes >= factor * PAGE_BYTES
+    }
+
+    pub fn is_last_page(&self) -> bool {
+        self.left.is_empty()
     }
 
     /// Returns the sources of the present namespace that are left.
@@ -130,7 +139,7 @@ impl<'a, T: Default + Serialize + DeserializeOwned> Walk<'a, T> {
 
     pub fn finish(self) -> Result<Response> {
         let mut next = String::new();
-        if !self.left.is_empty() {
+        if !self.is_last_page() {
             let plain =
                 postcard::to_extend(&self.position, Vec::new()).map_err(|error| Error::Internal(error.to_string()))?;
             next = hex::encode(position_key(&self.top).encrypt(

@@ -15,8 +15,7 @@ use crate::client::{ApiRequest, Client};
 /// The exit code of a report from which the caller's policies hide objects.
 pub(super) const EXIT_INCOMPLETE: u8 = 4;
 
-pub(super) const INCOMPLETE: &str =
-    "Objects that you may not list or read were left out, and so were locked namespaces.";
+pub(super) const INCOMPLETE: &str = "The report is incomplete. Unless another warning says why, it lacks locked namespaces, or objects that you may not list or read.";
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Report {

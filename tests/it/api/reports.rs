@@ -190,3 +190,72 @@ async fn the_day_of_a_last_use_ends_with_its_object() {
         assert!(dated.iter().any(|row| row.ends_with(name) && row.starts_with('2')), "{name}: {dated:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_role_is_not_unused() {
+    let node = LocalNode::start().await;
+    node.mount_one_time_passwords().await;
+    node.write("sys/mounts/pki", json!({ "type": "pki" })).await;
+    node.write("pki/roles/web", json!({ "allow_any_name": true })).await;
+    assert_eq!(unused(&node, "role").await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_position_behind_a_long_name_fits_into_a_url() {
+    let node = LocalNode::start().await;
+    node.write("sys/mounts/kv", json!({ "type": "kv" })).await;
+    // The 5,000th name ends a step and the share of a page.
+    let names = (0..5010).map(|n| format!("kv/{n:04}{}", "x".repeat(if n == 4999 { 4100 } else { 0 })));
+    for names in Vec::from_iter(names).chunks(100) {
+        futures_util::future::join_all(names.iter().map(|name| node.write(name, json!({ "a": 1 })))).await;
+    }
+    let page = node.data(Read, UNUSED, &node.root, json!({})).await.expect("a page");
+    assert!(page["next"].as_str().is_some_and(|next| next.len() < 4096));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offboarding_ends_the_leases_of_batch_tokens() {
+    let node = LocalNode::start().await;
+    node.write("sys/namespaces/team", json!({})).await;
+    for namespace in ["", "team/"] {
+        let write = async |path: &str, body| node.write(&format!("{namespace}{path}"), body).await;
+        let send = async |path: &str, token: &str, body| {
+            node.call(Update, &format!("{namespace}{path}"), token, body).await.expect("an answer")
+        };
+        write("sys/mounts/ssh", json!({ "type": "ssh" })).await;
+        write("ssh/roles/otp", json!({ "key_type": "otp", "default_user": "app", "cidr_list": "127.0.0.0/8" })).await;
+        write("sys/policies/acl/dev", json!({ "policy": r#"path "*" { capabilities = ["update"] }"# })).await;
+        write("sys/auth/userpass", json!({ "type": "userpass" })).await;
+        let mut people = Vec::new();
+        for name in ["ann", "bob"] {
+            let user = json!({ "password": "p", "token_policies": "dev", "token_type": "batch" });
+            write(&format!("auth/userpass/users/{name}"), user).await;
+            let auth = send(&format!("auth/userpass/login/{name}"), "", json!({ "password": "p" })).await.auth;
+            let auth = auth.expect("a token");
+            let made = send("ssh/creds/otp", &auth.client_token, json!({ "ip": "127.0.0.1" })).await;
+            people.push((auth.entity_id, made.lease.expect("a lease").id));
+        }
+        let (path, (entity, lease)) = (format!("{namespace}sys/reports/offboarding"), &people[1]);
+        let report = node.report(&node.root, &path, json!({ "entity": entity })).await;
+        assert_eq!(rows(&report, "lease", &["step", "name"]), [format!("end {lease}")]);
+        let request = &report["rows"][0]["request"];
+        write(request["path"].as_str().expect("a path"), request["data"].clone()).await;
+        assert_eq!(rows(&node.report(&node.root, &path, json!({ "entity": entity })).await, "lease", &[]), [""; 0]);
+
+        let rules = r#"path "+/entity/*" { policy = "read" } path "sys/reports/*" { policy = "read" }
+                       path "team/identity/*" { policy = "read" } path "team/sys/reports/*" { policy = "read" }"#;
+        let auditor = node.token_with_policy("auditor", rules).await;
+        assert_eq!(rows(&node.report(&auditor, &path, json!({ "entity": people[0].0 })).await, "lease", &[]), [""; 0]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offboarding_follows_all_policies_of_a_token() {
+    let node = LocalNode::start().await;
+    let names = Vec::from_iter((0..60).map(|n| format!("team-policy-with-a-long-name-{n:03}")));
+    node.write(&format!("sys/policies/acl/{}", names[59]), json!({ "policy": r#"path "kv/a" { policy = "read" }"# }))
+        .await;
+    node.person("", "ann", &Vec::from_iter(names.iter().map(String::as_str))).await;
+    let report = node.report(&node.root, "sys/reports/offboarding", json!({ "entity": "ann" })).await;
+    assert!(report["complete"] == true && rows(&report, "path", &["name"]) == ["kv/a"], "{report}");
+}

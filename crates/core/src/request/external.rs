@@ -233,6 +233,7 @@ impl Core {
             }
             let now = now?;
             apply_writes(&mut txn, &now.mount, &writes);
+            self.note_uses(&txn, &now);
             let (data, warnings, mount_type) = (data.clone(), warnings.clone(), now.mount.kind.clone());
             let mut answer = Response { data, warnings, mount_type, ..Response::default() };
             if let Some(lease) = lease.clone() {

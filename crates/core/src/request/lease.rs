@@ -95,7 +95,7 @@ impl Core {
         let bounds = TtlBounds { max: ttl::min_nonzero(new.max_ttl, bounds.max), ..bounds };
         let (mut life, warning) = bounds.grant(&TtlRequest { ttl: new.ttl, ..TtlRequest::default() });
         response.warnings.extend(warning);
-        let mut max_ttl = new.max_ttl;
+        let (mut max_ttl, mut entities) = (new.max_ttl, Vec::new());
         let token = match &authorized.caller {
             // A batch token has no record that ends its leases. So a lease ends at the token's expiry, or with its
             // parent.
@@ -105,6 +105,10 @@ impl Core {
                 life = life.min(left);
                 // A renewal does not extend the lease beyond that.
                 max_ttl = ttl::min_nonzero(max_ttl, left);
+                if self.raft.cluster_version() >= Lease::ENTITIES_VERSION {
+                    let own = Some(&caller.entry.entity_id).filter(|id| !id.is_empty());
+                    entities.extend(own.into_iter().chain(caller.sources.ids()).cloned());
+                }
                 caller.entry.parent
             }
             // The lease ends with the token, which nobody can renew after its last use.
@@ -124,6 +128,7 @@ impl Core {
             ttl: life,
             max_ttl,
             renewable: new.renewable,
+            entities,
             ..Lease::default()
         };
         let id = authorized.namespace.with_suffix(lease::new_id(&self.runtime.entropy, &request.path));

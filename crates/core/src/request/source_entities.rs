@@ -68,6 +68,10 @@ impl SourceEntities {
         }
     }
 
+    pub(super) fn ids(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().map(|(_, id)| id)
+    }
+
     pub(crate) fn contains(&self, entity_id: &str) -> bool {
         self.0.iter().any(|(_, id)| id == entity_id)
     }

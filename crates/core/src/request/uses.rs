@@ -188,7 +188,7 @@ impl UseLog {
 impl Core {
     /// Notes the secret or the roles of a request that its endpoint has served. A new object counts as used, so that its first
     /// days are not reported as idle.
-    pub(super) fn note_uses(&self, txn: &mut BarrierTxn, authorized: &AuthorizedRequest) {
+    pub(super) fn note_uses(&self, txn: &BarrierTxn, authorized: &AuthorizedRequest) {
         let AuthorizedRequest { mount, rest, operation, source, .. } = authorized;
         if matches!(source, Source::Snapshot(_)) || operation.lists() {
             return;
@@ -203,8 +203,7 @@ impl Core {
         }
         let Some(backend) = self.mounts.backend(mount) else { return };
         let description = backend.describe();
-        let own =
-            txn.raw_txn().touched_keys().filter_map(schema::split_data_key).filter(|(uuid, _)| *uuid == mount.uuid);
+        let own = txn.touched_keys().filter_map(schema::split_data_key).filter(|(uuid, _)| *uuid == mount.uuid);
         for key in own.filter_map(|(_, key)| std::str::from_utf8(key).ok()) {
             let role = description.role_folders().find(|(folder, _)| key.starts_with(folder));
             // Tools read the settings of all roles all the time.

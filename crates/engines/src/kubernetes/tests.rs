@@ -64,3 +64,12 @@ fn no_input_widens_a_role() {
     let role = json!({ "allowed_kubernetes_namespaces": "a", "generated_role_rules": misspelled });
     assert!(mount.update("roles/b", role).unwrap_err().to_string().contains("resourceName"));
 }
+
+#[tokio::test]
+async fn a_missing_namespace_is_the_mistake_of_the_client() {
+    let server = FakeWebServer::new(|_| make_response(404, r#"{"details": {"name": "a", "kind": "namespaces"}}"#));
+    let (mut mount, request) = (mount(), json!({ "kubernetes_namespace": "a" }));
+    let Ok(Effect::Act(intent)) = mount.run_for_effect(Operation::Update, "creds/app", request) else { panic!() };
+    let error = mount.act(&intent, &server.runtime()).await.unwrap_err();
+    assert!(matches!(error, Error::Invalid(_)), "{error:?}");
+}

@@ -32,7 +32,7 @@ impl Importer for Nomad {
     fn import_lease(&self, _: &mut Import<'_>, lease: &ForeignLease<'_>) -> ImportResult<Value> {
         match lease.internal_data.text("accessor_id")? {
             accessor if accessor.is_empty() => Err(ImportError::unusable("the lease names no token")),
-            accessor => Ok(json!(LeasedToken { accessor, url: String::new() })),
+            accessor => Ok(json!(LeasedToken { accessor, ..LeasedToken::default() })),
         }
     }
 }

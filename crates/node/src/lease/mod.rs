@@ -14,7 +14,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use holdfast_backend::token::Hash;
-use holdfast_base::records::codec::Record;
+use holdfast_base::records::codec::{AddedFields, Record};
 use holdfast_base::runtime::{Entropy, UnixTime};
 
 /// The UUID of a mount.
@@ -46,16 +46,30 @@ pub struct Lease {
     pub error: String,
     /// Time of the next attempt; ignored if `failures` is 0.
     pub retry: UnixTime,
+    /// For the lease of a batch token, which nobody can list: the entities with which that token ends. Format 2.
+    pub entities: Vec<String>,
 }
 
 impl Record for Lease {
     const NAME: &'static str = "lease";
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 1 }];
+
+    fn format(&self) -> u8 {
+        if self.entities.is_empty() { 1 } else { 2 }
+    }
+
+    fn required_version(&self) -> u32 {
+        if self.entities.is_empty() { 0 } else { Lease::ENTITIES_VERSION }
+    }
 }
 
 /// After this many failed attempts a lease is listed as irrevocable. The attempts continue.
 pub const IRREVOCABLE_AFTER: u32 = 6;
 
 impl Lease {
+    /// The cluster version from which leases record [`Lease::entities`].
+    pub const ENTITIES_VERSION: u32 = 8;
+
     /// Returns whether an operator must check the lease, because the leased secret may still be valid.
     pub fn is_irrevocable(&self) -> bool {
         self.failures >= IRREVOCABLE_AFTER
@@ -103,10 +117,13 @@ mod tests {
             failures: 300,
             error: "down".into(),
             retry: now,
+            entities: Vec::new(),
         };
         assert_stored_as(
             &lease,
             "0107070707070707070707070707070707010909090909090909090909090909090909090909090909090909090909090909027b7d8080d0e2c6bfce972f018080d0e2c6bfce972f8080d0e2c6bfce972f901c00a0380001ac0204646f776e8080d0e2c6bfce972f",
         );
+        let of_batch_token = Lease { entities: vec!["e".into()], ..Lease::default() };
+        assert_stored_as(&of_batch_token, &format!("02{}010165", "00".repeat(29)));
     }
 }

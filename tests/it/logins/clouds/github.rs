@@ -171,3 +171,23 @@ async fn redirects_are_followed_only_at_the_same_server() {
     assert_refused(mount.log_in(json!({ "token": "of-ann" })).await, "another server");
     assert!(other.take_requests().is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offboarding_is_incomplete_if_no_token_shows_the_teams() {
+    let (_github, mount) = start_mount().await;
+    let node = &mount.node;
+    for (mapping, policy) in [("teams/web-team", "web"), ("users/ann", "own")] {
+        mount.write(&format!("map/{mapping}"), json!({ "value": policy })).await;
+        let rule = format!(r#"path "kv/{policy}" {{ capabilities = ["read"] }}"#);
+        node.write(&format!("sys/policies/acl/{policy}"), json!({ "policy": rule })).await;
+    }
+    let auth = mount.log_in(json!({ "token": "of-ann" })).await.unwrap();
+    let found = async || {
+        let report = node.report(&node.root, "sys/reports/offboarding", json!({ "entity": auth.entity_id })).await;
+        let has = |path: &str| report.to_string().contains(path);
+        [has("kv/own"), has("kv/web"), report["complete"] == true]
+    };
+    assert_eq!(found().await, [true; 3]);
+    node.write("auth/token/revoke", json!({ "token": auth.client_token })).await;
+    assert_eq!(found().await, [true, false, false]);
+}
