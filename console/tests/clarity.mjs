@@ -90,7 +90,7 @@ await runCases({
     await api("POST", "pki/revoke", { serial_number });
 
     await open(page, "secrets/pki/?tab=issuers");
-    await row(page, "CN=Büro CA, O=Example 2060-01-02 03:04:05 UTC valid");
+    await row(page, "CN=Büro CA, O=Example 2060-01-02 03:04:05 UTC not expired");
     await row(page, /Old CA.* revoked/);
     await check(page, "issuers");
     await field(page, "Filter").fill("büro");
@@ -99,7 +99,7 @@ await runCases({
     await heading(page, "CN=Büro CA, O=Example");
     assert.match(await fact(page, "Expires").innerText(), /^2060-01-02 03:04:05 UTC \(in /);
     await tab(page, "Certificates");
-    await row(page, /kept.* valid/);
+    await row(page, /kept.* not expired/);
     await row(page, /lost.* revoked/);
     await row(page, /Old CA.* revoked/);
     await check(page, "certificate-states");

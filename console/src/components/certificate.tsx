@@ -16,7 +16,7 @@ export function certificateStatus({ notBefore, notAfter }: Certificate, data?: D
   if (isRevoked(data)) return <Badge tone="bad">revoked</Badge>;
   if (Date.parse(notAfter) < Date.now()) return <Badge tone="bad">expired</Badge>;
   if (Date.parse(notBefore) > Date.now()) return <Badge>not yet valid</Badge>;
-  return isRevoked(data) === false ? <Badge tone="good">valid</Badge> : undefined;
+  return isRevoked(data) === false ? <Badge tone="good">not expired</Badge> : undefined;
 }
 
 export function certificateFacts(data: Data): Fact[] {
