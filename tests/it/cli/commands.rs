@@ -269,7 +269,8 @@ fn cases() -> Vec<Case> {
             args: &["operator", "rotate-keys", "-nonce=a", "share"],
             answers: &[(200, ROTATION), (200, ROTATED)],
             lines: &["GET /v1/sys/rotate/root/init", "PUT /v1/sys/rotate/root/update"],
-            body: Some(json!({ "key": "share", "nonce": "a" })),
+            // Only our client confirms that it has printed the new keys.
+            body: Some(json!({ "key": "share", "nonce": "a", "await_receipt": true })),
             code: 0,
             prints: "\nKey 1: one\nKey 2: two\n\nOperation nonce: a\n\nVault unseal keys rotated to 2 key shares",
         },

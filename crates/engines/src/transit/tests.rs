@@ -418,9 +418,10 @@ fn ed25519_refuses_a_digest() {
 fn a_key_rotates_before_its_nonces_may_repeat() {
     let mut mount = mount();
     response_data(mount.update("keys/a", json!({})));
-    let mut record: Value = serde_json::from_slice(&mount.stored_value("keys/a").expect("a key")).expect("JSON");
+    let stored = mount.stored_value("keys/a").expect("a key");
+    let mut record: Value = holdfast_backend::json::decode("keys/a", &stored).expect("a record");
     record["encryptions"] = json!(key::ENCRYPTIONS_MAX - data::SAMPLE_SIZE);
-    mount.store("keys/a", record.to_string().as_bytes());
+    mount.store("keys/a", &holdfast_backend::json::encode(&record));
     let batch = json!({ "batch_input": vec![json!({ "plaintext": TEXT }); 500] });
     for (is_sampled, latest) in [(false, 1), (true, 2), (true, 2)] {
         let mut ids = (0..data::SAMPLE_SIZE).map(|number| number.to_string());
