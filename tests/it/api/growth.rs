@@ -213,7 +213,7 @@ async fn references_of_the_last_release_are_found_before_and_after_they_are_inde
             node.call(Delete, &format!("{namespace}{path}"), &node.root, json!({})).await.expect(path);
         }
     }
-    assert_eq!(entries(&node).await.len(), written.len() - 2 * 6);
+    assert_eq!(entries(&node).await.len(), written.len() - 2 * 7);
 }
 
 #[tokio::test(flavor = "multi_thread")]

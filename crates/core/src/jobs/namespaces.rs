@@ -18,6 +18,7 @@ use holdfast_node::mounts::table::{Mount, MountClass};
 use holdfast_node::namespace::{NamespaceRecord, keys};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::state::policies::{StoredPolicy, expiry_key_in};
+use holdfast_node::state::policy_references::update_references;
 use holdfast_raft::barrier::BarrierTxn;
 
 /// Policies in one step. Each may be as large as a log entry.
@@ -67,7 +68,7 @@ async fn disable_mounts(core: &Core, unsealed: &UnsealedKeys, txn: &mut BarrierT
     Ok(!txn.is_read_only())
 }
 
-/// Deletes policies with their entries in the cluster's index of expirations, and then their history.
+/// Deletes policies with their index entries, and then their history.
 async fn delete_policies(txn: &mut BarrierTxn, page: usize) -> Result<bool> {
     let (all, namespace) = ([Kind::Policy as u8], txn.namespace());
     for (key, stored) in txn.scan_untracked(&all, &schema::prefix_end(&all), page).await? {
@@ -75,6 +76,7 @@ async fn delete_policies(txn: &mut BarrierTxn, page: usize) -> Result<bool> {
         if let Some(at) = policy.expires {
             txn.delete(expiry_key_in(namespace, at, &policy.name));
         }
+        update_references(txn, Some(&policy), None);
         txn.delete(key);
     }
     if txn.is_read_only() {
