@@ -344,6 +344,7 @@ pub const SECRET_FIELDS: &[&str] = &[
     "mfa_payload",
     "otp",
     "password",
+    "receipt",
     "role_id",
     "token",
     "unlock_key",
