@@ -3,18 +3,16 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdfast_backend::logical::ListenerAccess;
 use holdfast_base::runtime::Runtime;
 use holdfast_config::audit::AuditStanza;
 use holdfast_config::listener::{BindAddress, Listener, ServedPaths};
 use holdfast_config::storage::StorageKind;
-use holdfast_config::{Config, ConfigError, SealKind, SealStanza};
+use holdfast_config::{Config, ConfigError};
 use holdfast_core::{AuditSettings, Settings};
 use holdfast_http::{Address, ListenerOptions};
 use holdfast_node::audit::{self, Definition, DeviceLimits, EntryFilter};
-use holdfast_node::unseal::auto_unseal::{CheckSchedule, Seal};
 use holdfast_raft::data_dir::Setup;
 use holdfast_raft::log;
 use holdfast_raft::settings::Options;
@@ -73,49 +71,6 @@ impl Default for Tuning {
             restore: None,
         }
     }
-}
-
-/// Returns the seals of a configuration, with their priorities.
-///
-/// # Errors
-/// The error names the stanza. This does not contact the services.
-pub(super) async fn build_seals(
-    config: &Config,
-    runtime: &Runtime,
-    environment: &Environment,
-) -> Result<Vec<(u32, Seal)>, ConfigError> {
-    // A rehearsal needs the KMS too, which only encrypts and decrypts for it.
-    let runtime = &runtime.with_open_network();
-    let mut seals = Vec::new();
-    let own = config.api_addr.to_string();
-    for stanza in &config.seals {
-        let address = stanza.options.text("address").unwrap_or_default();
-        if stanza.kind == SealKind::Transit && !stanza.disabled && address.trim_end_matches('/') == own {
-            return Err(stanza
-                .options
-                .option_error("address", "is the address of this server itself, which cannot unseal itself"));
-        }
-        let kms = holdfast_node::seal::kms::create_kms(stanza, runtime, &environment.0).await?;
-        let checks = seal_check_schedule(stanza)?;
-        let seal = Seal { name: stanza.name.clone(), kind: stanza.kind, disabled: stanza.disabled, kms, checks };
-        seals.push((stanza.priority, seal));
-    }
-    Ok(seals)
-}
-
-/// Returns the interval at which a seal is checked.
-fn seal_check_schedule(stanza: &SealStanza) -> Result<CheckSchedule, ConfigError> {
-    let (options, usual) = (&stanza.options, CheckSchedule::default());
-    let time = |key: &str, usual: Duration| match options.duration(key)? {
-        Some(Duration::ZERO) => Err(options.option_error(key, "must be more than 0")),
-        given => Ok(given.unwrap_or(usual)),
-    };
-    let working = time("health_check_interval", usual.working.unwrap_or_default())?;
-    Ok(CheckSchedule {
-        working: options.flag("health_check_enabled")?.unwrap_or(true).then_some(working),
-        failing: time("health_check_interval_unhealthy", usual.failing)?,
-        timeout: time("health_check_timeout", usual.timeout)?,
-    })
 }
 
 /// Returns the settings for Raft.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::{Environment, build, rehearsal};
+use super::{Environment, rehearsal};
 use holdfast_base::runtime::Runtime;
 use holdfast_node::seal::SealKey;
 use holdfast_node::seal::auto::AutoSeal;
@@ -32,10 +32,10 @@ pub(crate) async fn answer_challenge(
     let node_key = read_node_key(runtime, directory, config.node_key_path.as_deref()).await;
     let node_key = node_key.map_err(|error| error.to_string())?;
     let user = ["SUDO_USER", "USER", "LOGNAME"].iter().find_map(|name| environment.get(*name)).cloned();
-    let seals = build::build_seals(&config, runtime, &Environment(Arc::new(environment))).await;
+    let seals = super::seals::build(&config, runtime, &Environment(Arc::new(environment))).await;
     let auto = AutoSeal::from_config(&challenge.seal_config).map_err(|error| error.to_string())?;
     let auto = auto.ok_or("the cluster has no auto-unseal")?;
-    let seals: Vec<_> = seals.map_err(|error| error.to_string())?.into_iter().map(|(_, seal)| seal).collect();
+    let seals: Vec<_> = seals.map_err(|error| error.to_string())?.seals.into_iter().map(|(_, seal)| seal).collect();
     let seal_key = decrypt_offered_key(&seals, &auto).await?;
     Ok((AccessProof::sign(&challenge.nonce, user.unwrap_or_default(), &node_key, &seal_key), seal_key))
 }

@@ -20,6 +20,7 @@ mod registration;
 mod rehearsal;
 mod reload;
 pub(crate) mod sanitized;
+mod seals;
 mod self_init;
 mod waiting;
 
@@ -198,7 +199,11 @@ impl Node {
         core.node.load_cluster_state().await.map_err(ServerError::State)?;
         core.node.set_challenge_fetcher(join::request_challenge);
         core.mounts.set_environment(Arc::clone(&environment.0));
-        core.node.set_seals(build::build_seals(&config, &runtime, &environment).await?);
+        let configured = seals::build(&config, &runtime, &environment).await?;
+        for error in configured.errors {
+            tracing::error!(%error, "a seal is unusable: this node unseals by the others");
+        }
+        core.node.set_seals(configured.seals);
         if config.storage.has_join_targets() {
             core.node.expect_to_join();
         }

@@ -86,8 +86,11 @@ impl Node {
     /// # Errors
     /// The error names the stanza. The current seals stay.
     pub async fn apply_seals(&self, config: &Config) -> Result<(), holdfast_config::ConfigError> {
-        let seals = build::build_seals(config, &self.runtime, &self.environment).await?;
-        self.core.node.set_seals(seals);
+        let configured = super::seals::build(config, &self.runtime, &self.environment).await?;
+        if let Some(error) = configured.errors.into_iter().next() {
+            return Err(error);
+        }
+        self.core.node.set_seals(configured.seals);
         Ok(())
     }
 }

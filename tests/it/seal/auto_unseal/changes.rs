@@ -53,6 +53,25 @@ fn enter_for_migration(cluster: &Cluster, node: &Node) {
 }
 
 #[test]
+fn a_lost_key_file_leaves_the_other_seal() {
+    let (key, folder) = ("1".repeat(64), tempfile::tempdir().expect("a folder"));
+    let file = folder.path().join("seal.key");
+    std::fs::write(&file, &key).expect("a file");
+    let mut cluster =
+        started(1, &(numbered(1).replace(&key, &format!("file://{}", file.display())) + &numbered(2)), &[]);
+    init(&mut cluster);
+    std::fs::remove_file(&file).expect("a file");
+    restart_all(&mut cluster);
+    all_open(&cluster);
+    wait_for_health(&cluster.nodes[0], false);
+    assert!(change_seal(&cluster).text().contains("seal.key"));
+    std::fs::write(&file, &key).expect("a file");
+    reload(&cluster.nodes);
+    wait_for_health(&cluster.nodes[0], true);
+    assert_eq!(key_ids(&cluster.nodes[0]), "k1 k2");
+}
+
+#[test]
 fn no_reload_or_restart_adds_or_deletes_a_seal() {
     let both = numbered(1) + &numbered(2);
     let mut cluster = started(1, &both, &[]);
