@@ -116,7 +116,10 @@ impl ScratchSnapshot {
     pub(crate) fn require_own(&self, unsealed: &UnsealedKeys) -> Result<()> {
         match are_own_sums(unsealed, &self.sums, &self.sealed) {
             true => Ok(()),
-            false => Err(Error::invalid("the snapshot is from another cluster: this cluster's keys cannot decrypt it")),
+            false => Err(Error::invalid(
+                "the snapshot is from another cluster, or from after a change of keys that a restore has undone: this \
+                 cluster's keys cannot decrypt it",
+            )),
         }
     }
 

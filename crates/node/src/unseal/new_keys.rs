@@ -87,7 +87,7 @@ impl Node {
             }
             txn.raw_txn().put_plain(key, codec::encode(&next.encrypt(root, entropy)));
             txn.raw_txn().put_plain(schema::key(Kind::RootKey, b""), codec::encode(&root.wrap_under(next, entropy)));
-            offer_root_key(self, root.wrap_under(&held, entropy)).await;
+            offer_root_key(self, root.wrap_under(&held, entropy)).await?;
             if !self.may_replace_root_key() {
                 return Err(Error::invalid("replication was enabled in the meantime: start again"));
             }

@@ -39,11 +39,24 @@ enum ChangeMessage {
 }
 
 /// Gives the next root key to all members, so that they stay unsealed if this node dies right after its commit.
-pub(crate) async fn offer_root_key(node: &Node, root: plain::RootKey) {
+///
+/// # Errors
+/// 503 if the commit needs another member, and none has got the key.
+pub(crate) async fn offer_root_key(node: &Node, root: plain::RootKey) -> Result<()> {
     node.state.keep_offered_root_key(root.clone());
     let message = encode(&ChangeMessage::NextRoot(root));
-    let (members, transport) = (node.raft.other_key_holders(), node.raft.transport());
-    join_all(members.keys().map(|id| transport.call(*id, MessageKind::SealChange, message.clone(), OFFER_WAIT))).await;
+    let deliver = async |member| {
+        while node.raft.transport().call(member, MessageKind::SealChange, message.clone(), OFFER_WAIT).await.is_err() {
+            tokio::time::sleep(node.raft.timing().heartbeat).await;
+        }
+    };
+    let members = node.raft.other_key_holders();
+    let deliveries =
+        join_all(members.into_keys().map(|member| tokio::time::timeout(OFFER_WAIT, deliver(member)))).await;
+    match node.raft.is_alone() || deliveries.iter().any(|delivery| delivery.is_ok()) {
+        true => Ok(()),
+        false => Err(Error::Unavailable("no other node has got the new root key, so nothing was changed".into())),
+    }
 }
 
 /// Lets the other members try a new seal, also the sealed ones. Returns a warning if some could not try it.
