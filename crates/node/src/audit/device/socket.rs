@@ -95,6 +95,11 @@ impl Socket {
         self.unacknowledged.take_orphans()
     }
 
+    /// Returns when to ask again, if written lines still wait for their acknowledgement. After a reset, nobody can tell.
+    pub(super) fn next_reading(&mut self) -> Option<Duration> {
+        self.unacknowledged.has_lines().then_some(GAUGE_PAUSE)
+    }
+
     /// Waits while the receiver's host does not acknowledge earlier lines, so that the caller's deadline covers them.
     pub(super) async fn connect(&mut self) -> io::Result<()> {
         while let Some(Connection::Stream(stream)) = &mut self.connection {

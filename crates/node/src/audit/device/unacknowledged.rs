@@ -64,14 +64,18 @@ impl Unacknowledged {
         self.expected += bytes;
     }
 
-    /// Returns for how long the host has acknowledged nothing although lines wait.
-    pub(super) fn silence(&mut self) -> Duration {
+    pub(super) fn has_lines(&mut self) -> bool {
         if self.last_reading.elapsed() >= GAUGE_PAUSE {
             self.read_gauge();
         }
-        match self.lines.is_empty() {
-            true => Duration::ZERO,
-            false => self.last_reading.saturating_duration_since(self.last_progress),
+        !self.lines.is_empty()
+    }
+
+    /// Returns for how long the host has acknowledged nothing although lines wait.
+    pub(super) fn silence(&mut self) -> Duration {
+        match self.has_lines() {
+            true => self.last_reading.saturating_duration_since(self.last_progress),
+            false => Duration::ZERO,
         }
     }
 

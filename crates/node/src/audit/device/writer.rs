@@ -98,7 +98,12 @@ impl Writer {
                 self.shared.flush();
                 checked = Some(now);
             }
-            let _ = tokio::time::timeout(CHECK_PAUSE, self.shared.wakeup.notified()).await;
+            let reading = if let Sink::Socket(socket, _) = &mut self.sink { socket.next_reading() } else { None };
+            let _ = tokio::time::timeout(
+                reading.filter(|_| !in_trouble).unwrap_or(CHECK_PAUSE),
+                self.shared.wakeup.notified(),
+            )
+            .await;
         }
     }
 
