@@ -123,6 +123,24 @@ async fn a_restriction_outlasts_the_deletion_of_its_user() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_limit_on_parameters_bars_no_later_user() {
+    let node = LocalNode::start().await;
+    enable(&node, "userpass").await;
+    let rules =
+        r#"path "auth/userpass/users/ann" { capabilities = ["update"] allowed_parameters = { password = [] } }"#;
+    node.write("sys/policies/acl/own-password", json!({ "policy": rules })).await;
+    let (user, login, password) =
+        ("auth/userpass/users/ann", "auth/userpass/login/ann", json!({ "password": "sesame" }));
+    node.write(user, password.clone()).await;
+    let (_, entity) = log_in(&node, login, password.clone()).await.expect("the first user");
+    node.write("identity/group", json!({ "policies": "own-password", "member_entity_ids": [entity] })).await;
+    delete(&node, user).await;
+    node.write(user, password.clone()).await;
+    wait_until("the revocation has ended", async || !node.has_key_with("revoke-prefix/").await).await;
+    assert_ne!(log_in(&node, login, password).await.expect("the later user").1, entity);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_person_of_a_disabled_entity_stays_out() {
     let node = LocalNode::start().await;
     let accessor = enable(&node, "approle").await;

@@ -19,7 +19,7 @@ const LOGIN_TIME: Duration = Duration::from_secs(1);
 
 impl Core {
     /// A later user of the same name may be the same person or another one. So it gets none of the entity's permissions,
-    /// and escapes none of its restrictions.
+    /// and escapes neither its `deny` nor its second factor.
     pub(super) async fn end_user(
         &self,
         unsealed: &UnsealedKeys,
@@ -35,7 +35,8 @@ impl Core {
         let Some(entity) = store::entity_by_alias(txn, &mount.accessor, alias).await? else { return Ok(response) };
         let restrictions =
             self.entity_restrictions(unsealed, &mut self.state.begin_in(unsealed, txn.namespace()), &entity).await?;
-        if let Some((restriction, lost)) = restrictions.first().zip(entity.alias_at(&mount.accessor)) {
+        let barring = restrictions.iter().find(|restriction| restriction.bars_new_entity());
+        if let Some((restriction, lost)) = barring.zip(entity.alias_at(&mount.accessor)) {
             let reason = format!("The entity {} {restriction}.", entity.id);
             if self.raft.cluster_version() < barred::CLUSTER_VERSION {
                 return Ok(response

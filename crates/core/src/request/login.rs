@@ -146,11 +146,11 @@ impl Core {
         };
         owners.retain(|owner| !matches!(creator, AliasCreator::Operator { renamed } if owner.id == renamed));
         let is_escaped = |restriction: &Restriction| match (restriction, creator) {
-            (Restriction::Policy(name), AliasCreator::Login(login)) => {
+            (Restriction::Policy { name, .. }, AliasCreator::Login(login)) => {
                 !login.policies.contains(name) && !login.token.policies.contains(name)
             }
             // An operator who creates the alias confirms that these are two users, and chooses their policies.
-            (Restriction::Policy(_), AliasCreator::Operator { .. }) => false,
+            (Restriction::Policy { .. }, AliasCreator::Operator { .. }) => false,
             (Restriction::Disabled | Restriction::SecondFactor, _) => true,
         };
         for owner in owners {

@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::Core;
 use holdfast_backend::logical::Result;
+use holdfast_backend::policy::Capability;
 use holdfast_backend::policy::name::normalize_list;
 use holdfast_backend::policy::parse::is_restricting;
 use holdfast_base::records::namespace::NamespaceId;
@@ -16,8 +17,19 @@ use holdfast_raft::barrier::BarrierTxn;
 pub(crate) enum Restriction {
     Disabled,
     SecondFactor,
-    /// The name of a policy with a rule for which [`is_restricting`] holds.
-    Policy(String),
+    /// A policy with a rule for which [`is_restricting`] holds.
+    Policy {
+        name: String,
+        has_deny: bool,
+    },
+}
+
+impl Restriction {
+    /// Returns whether the name of a lost alias must not get a new entity. A limit on parameters usually only narrows its own
+    /// grant, as in a policy that lets users change their passwords, and the new entity lacks that grant too.
+    pub(crate) fn bars_new_entity(&self) -> bool {
+        !matches!(self, Restriction::Policy { has_deny: false, .. })
+    }
 }
 
 /// Completes a sentence whose subject is the entity or the group.
@@ -26,7 +38,7 @@ impl fmt::Display for Restriction {
         match self {
             Restriction::Disabled => f.write_str("is disabled"),
             Restriction::SecondFactor => f.write_str("needs a second factor"),
-            Restriction::Policy(name) => write!(f, "is restricted by the policy {name:?}"),
+            Restriction::Policy { name, .. } => write!(f, "is restricted by the policy {name:?}"),
         }
     }
 }
@@ -69,9 +81,11 @@ impl Core {
     ) -> Result<Vec<Restriction>> {
         let mut found = Vec::new();
         for name in names {
-            let policy = self.access.policy(unsealed, namespace, &name).await?;
-            if policy.is_some_and(|policy| policy.record.parsed.rules.iter().any(is_restricting)) {
-                found.push(Restriction::Policy(name));
+            let Some(policy) = self.access.policy(unsealed, namespace, &name).await? else { continue };
+            let rules = &policy.record.parsed.rules;
+            if rules.iter().any(is_restricting) {
+                let has_deny = rules.iter().any(|rule| rule.capabilities.has(Capability::Deny));
+                found.push(Restriction::Policy { name, has_deny });
             }
         }
         Ok(found)

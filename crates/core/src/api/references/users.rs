@@ -66,7 +66,7 @@ impl ReferenceUpdate<'_, '_> {
         for restriction in found {
             let effect = match (self.change, &restriction) {
                 (MountChange::Disable, _) => NEW_ACCESSOR,
-                (_, Restriction::Policy(_)) => "It stays behind in the old namespace.",
+                (_, Restriction::Policy { .. }) => "It stays behind in the old namespace.",
                 (_, Restriction::SecondFactor) if self.is_enforced_at_target().await? => continue,
                 _ => {
                     let reason =
@@ -74,8 +74,10 @@ impl ReferenceUpdate<'_, '_> {
                     return Err(move_error(&reason));
                 }
             };
-            warnings
-                .push(!matches!(restriction, Restriction::Policy(_)), format!("The {owner} {restriction}. {effect}"));
+            warnings.push(
+                !matches!(restriction, Restriction::Policy { .. }),
+                format!("The {owner} {restriction}. {effect}"),
+            );
         }
         Ok(())
     }
