@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use crate::intent::decode;
 use crate::logical::{Response, Result};
-use crate::{Call, Leases, MountTxn, json as record};
+use crate::{Call, ExternalContext, Leases, MountTxn, json as record};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
 
@@ -45,6 +45,11 @@ pub fn keep_if_moved(call: &mut Call<'_>, setting: &impl Serialize, address: &st
     if !address.is_empty() && former_key(address) != former_key(new_address) {
         keep(call, &former_key(address), setting);
     }
+}
+
+/// Returns the connection that has had this address. A staging copy has left it to spare the accounts of production.
+pub async fn load_former<T: DeserializeOwned>(outside: &mut ExternalContext<'_>, address: &str) -> Result<Option<T>> {
+    if outside.is_inherited { Ok(None) } else { load(outside.data, &former_key(address)).await }
 }
 
 /// A former server keeps no lease while it is out of service, because after a failover it never returns.

@@ -131,6 +131,8 @@ pub struct ExternalContext<'a> {
     pub kept: &'a MountCache,
     /// Environment variables of the server, which may contain the credentials of a cloud.
     pub environment: &'a Arc<BTreeMap<String, String>>,
+    /// Whether this revokes a lease that came with the snapshot of another cluster, which may still use its account.
+    pub is_inherited: bool,
 }
 
 /// Reads a question, an intent or the secret of a lease.

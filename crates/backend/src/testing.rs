@@ -157,6 +157,7 @@ impl<B: Backend> TestMount<B> {
                 now: *now,
                 kept,
                 environment,
+                is_inherited: false,
             },
         )
     }

@@ -115,11 +115,11 @@ impl RestClient {
     /// Returns the connection that has created an account, if the present one has another address.
     pub async fn load_former<T: DeserializeOwned>(
         &self,
-        txn: &mut dyn MountTxn,
+        outside: &mut ExternalContext<'_>,
         created_at: &str,
     ) -> Result<Option<T>> {
         match self.has_moved_from(created_at) {
-            true => deleted_settings::load(txn, &deleted_settings::former_key(created_at)).await,
+            true => deleted_settings::load_former(outside, created_at).await,
             false => Ok(None),
         }
     }

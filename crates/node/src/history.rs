@@ -178,6 +178,13 @@ impl History {
         entry.map(|entry| entry.cluster_id.as_str())
     }
 
+    /// Returns whether a restore has brought the records of this time from another cluster.
+    pub fn is_inherited(&self, time: UnixTime) -> bool {
+        let is_restore = |entry: &&Entry| matches!(entry.cause, Cause::StartupRestore | Cause::Replacement);
+        let mut later = self.entries.iter().filter(|entry| entry.time > time).filter(is_restore);
+        later.any(|entry| self.cluster_at(time) != Some(&entry.cluster_id))
+    }
+
     /// Returns whether a backup of this cluster has writes that a recovery has lost. Only entries after `after` count.
     pub fn lacks_writes_of(&self, index: u64, time: UnixTime, after: UnixTime) -> bool {
         let recoveries = self.entries.iter().filter(|entry| entry.cause == Cause::Recovery && entry.time > after);

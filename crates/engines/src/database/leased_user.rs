@@ -89,7 +89,9 @@ impl LeasedUser {
             Ok(is_missing) => user.remove(outside, &connection, is_missing).await.map(|()| !is_missing),
             Err(failure) => Err(failure),
         };
-        for number in self.moves..connection.moves {
+        // A staging copy has left the former servers to spare the accounts of production.
+        let first = if outside.is_inherited { connection.moves } else { self.moves };
+        for number in first..connection.moves {
             let former = LeasedUser { database: config::former_name(&self.database, number), ..self.clone() };
             let was_origin = Box::pin(former.revoke_at_former(outside, created_at)).await;
             was_found = was_found.and_then(|was_found| Ok(was_origin? || was_found));
@@ -120,7 +122,13 @@ impl LeasedUser {
                 // A replica gets the removal from its primary.
                 Err(DatabaseError::ReadOnly(_)) => {}
                 is_missing => {
-                    self.remove(outside, &former.connection, is_missing?).await?;
+                    let removed = async { self.remove(outside, &former.connection, is_missing?).await }.await;
+                    removed.map_err(|failure| {
+                        let (servers, error) = (former.connection.servers(), Error::from(failure));
+                        Error::invalid(format!(
+                            "repair or stop the former server {servers}, which keeps the user: {error}"
+                        ))
+                    })?;
                     return Ok(former.connection.reaches(created_at));
                 }
             }

@@ -171,7 +171,7 @@ impl LeasedObjects {
         }
         let api = Api::connect(&mut outside).await?;
         let present = self.delete_at(&api).await;
-        let former = match api.0.load_former(outside.data, &self.url).await? {
+        let former = match api.0.load_former(&mut outside, &self.url).await? {
             Some(config) => Some(async { self.delete_at(&Api::with_config(config, &mut outside).await?).await }.await),
             None => None,
         };

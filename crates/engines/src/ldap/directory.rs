@@ -39,7 +39,7 @@ impl Directory {
     /// Logs in to the directory that the settings have named by `url`, if they name another one now and it is in service.
     pub async fn open_former(outside: &mut ExternalContext<'_>, url: &str) -> Result<Option<Directory>> {
         let present = config::load_present_or_deleted(outside.data).await?;
-        let former = deleted_settings::load(outside.data, &deleted_settings::former_key(url)).await?;
+        let former = deleted_settings::load_former(outside, url).await?;
         let Some((config, root)) = former.filter(|_| present.is_none_or(|(it, _)| it.connection.url != url)) else {
             return Ok(None);
         };

@@ -107,7 +107,7 @@ impl LeasedToken {
     pub async fn delete(self, issued: UnixTime, mut outside: ExternalContext<'_>) -> Result<()> {
         let client = connect(&mut outside).await?;
         let present = self.delete_at(&client).await;
-        let former = match client.load_former(outside.data, &self.url).await? {
+        let former = match client.load_former(&mut outside, &self.url).await? {
             Some(access) => Some(self.delete_at(&build_client(access, &outside)).await),
             None => None,
         };

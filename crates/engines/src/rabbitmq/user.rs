@@ -96,11 +96,11 @@ impl NewUser {
 
 impl LeasedUser {
     /// RabbitMQ also removes the user's permissions, and closes its connections.
-    pub async fn delete(self, outside: ExternalContext<'_>) -> Result<()> {
+    pub async fn delete(self, mut outside: ExternalContext<'_>) -> Result<()> {
         let connection = config::load_connection(outside.data).await?;
         let api = ManagementApi::new(connection, &outside);
         let present = api.delete_user(&self.username).await;
-        let former = match api.client.load_former(outside.data, &self.url).await? {
+        let former = match api.client.load_former(&mut outside, &self.url).await? {
             Some(connection) => Some(ManagementApi::new(connection, &outside).delete_user(&self.username).await),
             None => None,
         };

@@ -98,7 +98,17 @@ impl Mounts {
             None => (&self.runtime, self.environment(), self.plugins.as_deref()),
         };
         let now = self.state.time.for_access();
-        ExternalContext { runtime, data, mount: &mount.path, mount_id: mount.uuid, plugins, now, kept, environment }
+        ExternalContext {
+            runtime,
+            data,
+            mount: &mount.path,
+            mount_id: mount.uuid,
+            plugins,
+            now,
+            kept,
+            environment,
+            is_inherited: false,
+        }
     }
 
     /// Returns the context of a request for its mount's engine, without a caller.

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::drivers::{Mount, POSTGRES_USER};
 use super::{Postgres, begin, until_out};
+use crate::backup::copies::{move_data_aside, restore_at_start, save_snapshot};
 use crate::support::{HttpResponse, poll_until};
 
 struct Account {
@@ -108,4 +109,20 @@ fn a_moved_connection_revokes_at_both_servers() {
     first.down();
     accounts[1].revoke(&engine).ok();
     assert_eq!(second.made("first"), "0");
+}
+
+#[test]
+fn a_restored_copy_that_is_pointed_elsewhere_spares_the_accounts_of_its_original() {
+    needs!("postgresql");
+    let (production, mut engine) = start_with_postgres();
+    let (staging, account) = (Postgres::start(), Account::create(&engine, &[POSTGRES_USER], &[]));
+    staging.sql("root", "first", &format!(r#"CREATE ROLE "{}" LOGIN"#, account.user)).expect("a copy of the user");
+    let snapshot = save_snapshot(&engine.0);
+    move_data_aside(&mut engine.0.nodes[0]);
+    restore_at_start(&mut engine.0.nodes[0], &snapshot);
+    engine.0.unseal_all();
+    poll_until("the copy is active", 30, || (engine.0.nodes[0].health() == 200).then_some(()));
+    engine.connect_postgres(&staging, "root:first", "", json!({})).ok();
+    account.revoke(&engine).ok();
+    assert_eq!([production.made("first"), staging.made("first")], ["1", "0"]);
 }
