@@ -90,6 +90,7 @@ fn measure_requests(rows: &[(MountedEndpoint, Filling)]) -> Faults {
             let made = tenant.send(&server, Update, "auth/token/create", json!({ "policies": ["default"] })).await;
             strangers.push(Secret::from(made.expect("a token").auth.expect("a token").client_token.as_str()));
         }
+        let (applied, mut were_commits_equal) = (|| server.node.core().raft.state().applied(), true);
         for operation in [Update, Patch, Read, List, Scan, Delete] {
             for (place, filling) in rows.iter().filter(|(place, _)| place.has(operation)) {
                 let is_filled = operation.writes() && !filling.is_empty();
@@ -108,11 +109,15 @@ fn measure_requests(rows: &[(MountedEndpoint, Filling)]) -> Faults {
                         }
                         request
                     });
+                    let before = applied();
                     let (small_outcome, tenth) = measure(&server, tenants[0].id, &small).await;
+                    let between = applied();
                     let (outcome, cost) = measure(&server, tenants[1].id, &large).await;
                     served += usize::from(is_filled && outcome.is_ok());
                     // A refusal can end at any point, so its costs compare only with those of another refusal.
-                    let is_comparable = small_outcome.is_ok() == outcome.is_ok();
+                    let is_comparable = small_outcome.is_ok() == outcome.is_ok() && were_commits_equal;
+                    // Only a small repeated setting needs no commit. The next request of the other tenant loads it again.
+                    were_commits_equal = (between > before) == (applied() > between);
                     // An audit entry beyond its limit is read again and shortened, which a tenth of it is spared.
                     let is_same_work = is_comparable && cost.is_audit_shortened == tenth.is_audit_shortened;
                     let takes_longer = is_same_work && cost.time > (GROWTH_MAX * tenth.time).max(CERTAIN_TIME);
