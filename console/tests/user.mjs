@@ -15,7 +15,7 @@ const faults = [];
 export async function api(method, path, body, token = VAULT_TOKEN) {
   const response = await fetch(`${VAULT_ADDR}/v1/${path}`, {
     method,
-    headers: { "X-Vault-Token": token },
+    headers: { "X-Vault-Token": token, "X-Holdfast-Approval": "ask" },
     body: body && JSON.stringify(body),
   });
   if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${await response.text()}`);

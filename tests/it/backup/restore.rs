@@ -162,7 +162,7 @@ fn without_an_archive_a_time_selects_the_last_snapshot_before_it() {
         ("-at=2200-01-01T00:00:00Z", "in the future"),
         ("-at=2001-01-01T00:00:00Z", "name a file"),
         ("-at=2026-03-01T10:15", "zone"),
-        ("-at=", "Incorrect arguments"),
+        ("-at=", "-at is empty"),
         ("-undo", "has no undo file"),
         ("-undo=", "Incorrect arguments"),
         ("-undo=../identity", "no running node has"),

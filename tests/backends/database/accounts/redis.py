@@ -42,6 +42,7 @@ class Redis(Service):
     rotate_root_path, static_credentials_path = "rotate-root/main", "static-creds"
     special_characters = "'\"`\\;$%é{}"
     tls: ssl.SSLContext | None = None
+    has_file = True
 
     def start(self) -> None:
         (self.folder / "users.acl").touch()
@@ -115,7 +116,8 @@ class Redis(Service):
         lease = mount.lease()
         self.manage("ACL", "SETUSER", mount.admin.username, "-acl|save")
         attempt(lambda: mount.revoke(lease))
-        assert not harness.accepts(lease.account) and mount.count_leases() == 1, "a restart would bring the user back"
+        assert not harness.accepts(lease.account)
+        assert mount.count_leases() == int(self.has_file), "the lease must stay exactly if a restart would bring the user back"
         assert attempt(lambda: mount.call("POST", "config/second", mount.connection[0].body)) is None
         self.manage("ACL", "SETUSER", mount.admin.username, "+acl")
         wait_for("the end of the lease", lambda: mount.count_leases() == 0)
