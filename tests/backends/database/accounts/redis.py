@@ -132,6 +132,8 @@ class Redis(Service):
 
 
 class ValkeyWithTls(Redis):
+    has_file = False
+
     def start(self) -> None:
         self.create_certificate("server", "-addext subjectAltName=IP:127.0.0.1")
         self.tls = ssl.create_default_context(cafile=self.folder / "server.crt")
