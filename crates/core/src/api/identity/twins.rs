@@ -141,13 +141,11 @@ async fn check_entities(
         return Ok(());
     }
     for (index, id) in after.difference(before).enumerate() {
-        let mut reads = core.state.begin_in(context.unsealed, context.namespace());
-        if let Some(entity) = store::entity(&mut reads, id).await? {
-            let found = find_twins(&mut reads, &entity, after).await?;
-            check_restricted(core, context.unsealed, &mut reads, &found, restrictions).await?;
-        }
-        if index < TRACKED_MAX {
-            context.txn.raw_txn().expect_reads_of(reads.raw_txn());
+        let mut untracked = (index >= TRACKED_MAX).then(|| core.state.begin_in(context.unsealed, context.namespace()));
+        let txn = untracked.as_mut().unwrap_or(&mut *context.txn);
+        if let Some(entity) = store::entity(txn, id).await? {
+            let found = find_twins(txn, &entity, after).await?;
+            check_restricted(core, context.unsealed, txn, &found, restrictions).await?;
         }
     }
     Ok(())
