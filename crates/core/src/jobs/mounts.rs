@@ -37,7 +37,7 @@ use holdfast_raft::barrier::BarrierTxn;
 const WAITING_PAGES: usize = 32;
 
 /// Marks the data of a mount that was disabled for good. The source of a move is disabled too, but its keys stay in use.
-const CLOSING: &str = "~closing";
+const CLOSING: &str = "closing-mark";
 
 /// Periodic work that has been due for longer is reported.
 const LATE: Duration = Duration::from_secs(60);
@@ -263,23 +263,32 @@ pub(crate) fn store_disabled(core: &Core, txn: &mut BarrierTxn, mount: Mount) ->
     Mount { disabling: true, ..mount }.store(txn)
 }
 
-/// Begins the last changes of a disabled mount in other services. Returns whether they still need its data.
-async fn close_mount(core: &Core, unsealed: &UnsealedKeys, (term, epoch): (u64, u64), mount: &Mount) -> Result<bool> {
+/// Takes a step of a disabled mount's last changes in other services. Returns whether the next step can follow at once, or
+/// `None` if no change is left.
+async fn close_mount(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    (term, epoch): (u64, u64),
+    mount: &Mount,
+) -> Result<Option<bool>> {
     let backend = core.mounts.describe(mount);
-    let Some(periodic) = backend.periodic.filter(|_| backend.accounts.is_some()) else { return Ok(false) };
+    let Some(periodic) = backend.periodic.filter(|_| backend.accounts.is_some()) else { return Ok(None) };
     let mut txn = core.state.begin_job(unsealed, NamespaceId::new(mount.namespace), term);
     txn.raw_txn().bind_to_epoch(epoch);
     let (request, kept) = (Request::internal(&mount.path), MountCache::default());
     let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid);
     if view.get(CLOSING).await?.is_none() {
-        return Ok(false);
+        return Ok(None);
     }
-    let last = periodic.close(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await?;
-    let Some(due) = last else { return Ok(false) };
+    let Some(due) = periodic.close(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await? else {
+        view.delete(CLOSING);
+        core.state.commit(txn).await?;
+        return Ok(Some(true));
+    };
     if !due.is_empty() && admits_rotation(core).await? {
         commit_with_intents(core, txn, mount, &backend, due).await?;
     }
-    Ok(true)
+    Ok(Some(false))
 }
 
 /// Takes one step for a child's mount that is disabled or being upgraded. Returns the pause before the next step.
@@ -339,8 +348,11 @@ async fn delete_mount_page(core: &Core, unsealed: &UnsealedKeys, term: u64, epoc
         return Ok(false);
     }
     let is_being_copied = core.raft.state().get(&mount_transfer::mark_key(&mount.uuid)).await?.is_some();
-    if is_being_copied || Box::pin(close_mount(core, unsealed, (term, epoch), mount)).await? {
+    if is_being_copied {
         return Ok(false);
+    }
+    if let Some(goes_on) = Box::pin(close_mount(core, unsealed, (term, epoch), mount)).await? {
+        return Ok(goes_on);
     }
     holdfast_base::runtime::failpoint::panic_at("data of a disabled mount");
     let more = core.state.delete_page(epoch, &schema::mount_prefix(mount.namespace, &mount.uuid)).await?;
