@@ -30,9 +30,9 @@ const ENDED_TOKENS: &str = "The paths to rotate are those that the entity, its u
 const LOST_POLICIES: &str = "Paths to rotate may be missing: the entity's tokens have too many policies of their own. \
                              The audit log shows what they have read.";
 
-/// What the entity's present tokens have shown.
+/// The policies and mounts of the entity's present tokens.
 #[derive(Default, Serialize, Deserialize)]
-struct Seen {
+struct TokenSummary {
     /// Without those of the entity's users and roles, which each page finds again.
     policies: BTreeSet<String>,
     has_lost_policies: bool,
@@ -56,7 +56,7 @@ pub(crate) async fn report(core: &Core, context: &mut EndpointContext<'_>) -> Re
     };
     let (of_logins, is_complete) = policies_of_logins(&mut home, &entity).await?;
     let unknown = mounts_with_unknown_policies(&mut home, &entity).await?;
-    let mut walk: Walk<'_, Seen> = Walk::resume(core, context, COLUMNS).await?;
+    let mut walk: Walk<'_, TokenSummary> = Walk::resume(core, context, COLUMNS).await?;
     walk.has_hidden_parts = !is_complete;
     while let Some(mut viewer) = walk.enter().await? {
         let namespace = viewer.namespace();
@@ -68,7 +68,7 @@ pub(crate) async fn report(core: &Core, context: &mut EndpointContext<'_>) -> Re
                     row["request"] =
                         item.revocation.as_ref().map(|(path, data)| json!({ "path": path, "data": data })).into();
                     if let Some((_, token)) = item.token.as_ref().filter(|_| is_own(&item)) {
-                        let Seen { policies, mounts, .. } = &mut walk.position.memory;
+                        let TokenSummary { policies, mounts, .. } = &mut walk.position.memory;
                         policies.extend(token.policies.iter().filter(|name| !of_logins.contains(name)).cloned());
                         let mount = token.login.as_ref().map(|login| &login.accessor);
                         mounts.extend(mount.filter(|accessor| unknown.contains_key(*accessor)).cloned());
@@ -164,7 +164,7 @@ async fn check_no_other_login(viewer: &mut Viewer<'_>, name: &str, named: Option
 
 /// Adds the paths of the engines in the viewer's namespace that the entity can read.
 async fn list_readable(
-    walk: &mut Walk<'_, Seen>,
+    walk: &mut Walk<'_, TokenSummary>,
     home: &Viewer<'_>,
     viewer: Viewer<'_>,
     entity: &Entity,

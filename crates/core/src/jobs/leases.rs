@@ -454,7 +454,8 @@ async fn revoke_lease(core: &Core, unsealed: &UnsealedKeys, mount: Option<&Mount
         let (backend, kept, mut txn) = core.mounts.open_external_work(unsealed, mount).await?;
         let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid).with_confirmation(&core.state);
         let mut outside = core.mounts.external_context(mount, &mut view, &kept);
-        outside.is_inherited = core.node.history().await?.is_inherited(ending.lease.issued);
+        let history = core.node.stored_history().await?;
+        outside.is_inherited = history.is_some_and(|(history, _)| history.is_inherited(ending.lease.issued));
         let stored = StoredSecret { secret: &secret, name: role_name(&ending.id) };
         let revoke = backend.leases().revoke(stored, ending.lease.issued, outside);
         let revoked = run_with_timeout(mount, kept.answer_memory().scope(revoke)).await;
