@@ -1,4 +1,4 @@
-# A user who has logged in once.
+# The first login creates the entity.
 develop
 vault auth enable userpass
 vault write auth/userpass/users/ann password="$TYPED"

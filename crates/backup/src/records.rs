@@ -73,7 +73,7 @@ pub(crate) struct Schedule {
     /// Time between two self-checks; zero turns them off.
     #[serde(default = "default_verify_interval")]
     pub(crate) verify_interval: Duration,
-    /// When the schedule began to count the snapshots in its folder, to retain fewer of them, or has adopted some.
+    /// Time of the schedule's first use of its folder, or of a later adoption or reduction of its retention.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) began: Option<UnixTime>,
     /// The limit for the space before `began`, in bytes. It applies while the earlier backups stay.

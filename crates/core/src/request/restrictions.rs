@@ -25,7 +25,7 @@ pub(crate) enum Restriction {
 }
 
 impl Restriction {
-    /// Returns whether the name of a lost alias must not get a new entity. A limit on parameters usually only narrows its own
+    /// Returns whether the name of a deleted user must not get a new entity. A limit on parameters usually only narrows its own
     /// grant, as in a policy that lets users change their passwords, and the new entity lacks that grant too.
     pub(crate) fn bars_new_entity(&self) -> bool {
         !matches!(self, Restriction::Policy { has_deny: false, .. })

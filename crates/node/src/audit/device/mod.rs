@@ -4,10 +4,10 @@ mod chain_state;
 mod file;
 mod pieces;
 mod queue;
+mod resend_buffer;
 mod sink;
 mod socket;
 mod syslog;
-mod unacknowledged;
 mod writer;
 
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Notify;
 
 use super::pieces::{PIECE_BYTES, concat_lines, is_too_long, report_piece};
-use super::unacknowledged::{GAUGE_PAUSE, Unacknowledged};
+use super::resend_buffer::{GAUGE_PAUSE, ResendBuffer};
 use crate::audit::options::TlsTarget;
 use holdfast_base::runtime::net::{AckGauge, DatagramSocket, Stream};
 use holdfast_base::runtime::{Network, Runtime};
@@ -48,7 +48,7 @@ pub(super) struct Socket {
     /// Time for which a doubtful connection must stay open before it gets lines.
     probation: Duration,
     write_timeout: Duration,
-    unacknowledged: Box<Unacknowledged>,
+    unacknowledged: Box<ResendBuffer>,
 }
 
 const PROBATION: Duration = Duration::from_millis(250);
@@ -68,7 +68,7 @@ impl Socket {
             is_untried: false,
             probation,
             write_timeout,
-            unacknowledged: Box::new(Unacknowledged::new()),
+            unacknowledged: Box::new(ResendBuffer::new()),
         }
     }
 

@@ -12,7 +12,7 @@ use holdfast_base::runtime::net::AckGauge;
 /// Shortest time between two readings of the gauge, each of which costs two system calls.
 pub(super) const GAUGE_PAUSE: Duration = Duration::from_millis(50);
 
-pub(super) struct Unacknowledged {
+pub(super) struct ResendBuffer {
     /// Without a gauge, no lines are kept.
     gauge: Option<AckGauge>,
     lines: VecDeque<Bytes>,
@@ -29,10 +29,10 @@ pub(super) struct Unacknowledged {
     repeated: BTreeSet<Bytes>,
 }
 
-impl Unacknowledged {
-    pub(super) fn new() -> Unacknowledged {
+impl ResendBuffer {
+    pub(super) fn new() -> ResendBuffer {
         let now = Instant::now();
-        Unacknowledged {
+        ResendBuffer {
             gauge: None,
             lines: VecDeque::new(),
             bytes: 0,
