@@ -273,10 +273,15 @@ struct TableCache<T, D> {
     built: Option<Arc<D>>,
     /// The root's records at the last load. The next one decodes only those with another revision.
     decoded: Arc<Table<T>>,
+    /// The root's keys that were written since that load; `None` if the next load must read all records.
+    written: Option<BTreeSet<Bytes>>,
     /// The children whose tables were not written since their last load began.
     unchanged_children: BTreeSet<NamespaceId>,
     children: WeightedCache<NamespaceId, Arc<D>>,
 }
+
+/// With more written keys, a scan is as quick as reading each of them.
+const WRITTEN_KEYS_MAX: usize = 32;
 
 /// Memory for the tables of child namespaces, in bytes.
 const CHILD_TABLES_BYTES: usize = 64 * 1024 * 1024;
@@ -289,6 +294,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
             writes: 0,
             built: None,
             decoded: Arc::default(),
+            written: None,
             unchanged_children: BTreeSet::new(),
             children,
         });
@@ -340,8 +346,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
             cache.writes
         };
         observe!(let digest = table_digest(state, &self.stored_prefixes(NamespaceId::ROOT)));
-        let load = in_scope!("table", Box::pin(self.load(state, keyring, NamespaceId::ROOT)));
-        let (table, _) = load.await?;
+        let table = in_scope!("table", Box::pin(self.load_root(state, keyring))).await?;
         let built = Arc::new((self.build)(table.clone()));
         observe!(table_built(&built, digest));
         delay(DelayPoint::View).await;
@@ -349,8 +354,32 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         plant!("table-cached-after-write", let writes = cache.writes);
         if !mark_if("table-written-during-load", cache.writes != writes) {
             (cache.built, cache.decoded) = (Some(Arc::clone(&built)), Arc::new(table));
+            cache.written = Some(BTreeSet::new());
         }
         Ok(built)
+    }
+
+    /// Reads only the records that were written since the last load, if it can.
+    async fn load_root(&self, state: &State, keyring: &Keyring) -> Result<Table<T>> {
+        let (applied, load_all) = (state.applied(), async || Ok(self.load(state, keyring, NamespaceId::ROOT).await?.0));
+        let known = {
+            let cache = self.lock();
+            cache.written.clone().map(|written| (written, Arc::clone(&cache.decoded)))
+        };
+        let Some((written, decoded)) = known else { return load_all().await };
+        let mut table = Table::clone(&decoded);
+        for key in written {
+            match state.get(&key).await? {
+                // Its entry may have written other keys too, which the table would lack.
+                Some(stored) if stored.revision > applied => return load_all().await,
+                Some(stored) => {
+                    let found = decode_record(self.decode, &key, stored.revision, &keyring.open(&key, &stored.value)?)?;
+                    table.insert(key, found)
+                }
+                None => table.remove(&key),
+            };
+        }
+        Ok(table)
     }
 
     /// Does the same as [`TableView::get`] for the records of a namespace.
@@ -444,6 +473,11 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
             let mut cache = self.lock();
             cache.writes += 1;
             cache.built = None;
+            let written = cache.written.take().filter(|written| written.len() < WRITTEN_KEYS_MAX);
+            cache.written = written.zip(key).map(|(mut written, key)| {
+                written.insert(Bytes::copy_from_slice(key));
+                written
+            });
             if key.is_none() {
                 cache.decoded = Arc::default();
                 cache.unchanged_children.clear();
@@ -525,6 +559,28 @@ mod tests {
         TABLE.mark_dirty(Some(&schema::key(schema::Kind::Setting, b"a")));
         TABLE.get(&store.state, &store.keyring).await.unwrap();
         assert_eq!(LOADS.load(Ordering::SeqCst), 2, "another kind of record");
+    }
+
+    #[tokio::test]
+    async fn a_table_reads_only_the_written_keys_again() {
+        let mut store = holdfast_raft::barrier::testing::Store::new().await;
+        let table = TableView::<(), Table<()>>::new(schema::Kind::Token, |_, _| Ok(()), |table| table);
+        let [deleted, added, unreported] = [1, 2, 3].map(|byte| schema::key(schema::Kind::Token, &[byte; 32]));
+        let mut txn = store.begin();
+        txn.put(deleted.clone(), b"");
+        store.commit(txn).await;
+        table.get(&store.state, &store.keyring).await.unwrap();
+        let mut txn = store.begin();
+        txn.delete(deleted.clone());
+        txn.put(added.clone(), b"");
+        txn.put(unreported.clone(), b"");
+        store.commit(txn).await;
+        let keys_after = async |written: &[Option<&[u8]>]| {
+            written.iter().for_each(|key| table.mark_dirty(*key));
+            Vec::from_iter(table.get(&store.state, &store.keyring).await.unwrap().keys().cloned())
+        };
+        assert_eq!(keys_after(&[Some(&deleted[..]), Some(&added[..])]).await, std::slice::from_ref(&added));
+        assert_eq!(keys_after(&[None]).await, [added.clone(), unreported]);
     }
 
     #[cfg(feature = "mutants")]
