@@ -351,6 +351,27 @@ fn a_secondary_with_retired_shares_is_not_promotable_until_it_has_a_kms() {
 }
 
 #[test]
+fn shares_beside_a_kms_get_new_seal_keys_at_both_sites() {
+    let shape = ExtraConfig { top: format!("{STATIC_SEAL}\nseal \"shamir\" {{}}"), ..ExtraConfig::default() };
+    let (a, mut b) = connected(Path::new(OURS), 1, &shape);
+    let (primary, wanted) = (a.active(), json!({ "secret_shares": 1, "secret_threshold": 1 }));
+    let term = || primary.get("sys/key-status", &a.root).json()["term"].as_u64();
+    let (before, begun) = (term(), primary.http("PUT", "sys/rekey-recovery-key/init", "", &wanted).ok());
+    let give = |share| {
+        primary.http("PUT", "sys/rekey-recovery-key/update", "", &json!({ "key": share, "nonce": begun["nonce"] }))
+    };
+    give(&a.shares[0]).ok();
+    let new = give(&a.shares[1]).ok()["keys"][0].take();
+    assert!(term() > before);
+    wait_in_step(&b, &a);
+    b.nodes[0].terminate();
+    b.nodes[0].start();
+    wait_in_step(&b, &a);
+    let new = [new.as_str().expect("a share").to_string()];
+    assert_eq!(operate(&b.nodes[0], &new, "operation-token/delete", &json!({})).status, 204);
+}
+
+#[test]
 fn the_status_hides_addresses_if_the_listener_says_so() {
     let (a, b) = connected(
         Path::new(OURS),

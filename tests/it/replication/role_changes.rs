@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use holdfast_backend::logical::{Error, Operation, Response};
 use holdfast_base::limits::Limits;
+use holdfast_base::records::codec;
+use holdfast_base::records::schema::{self, Kind};
 use holdfast_config::address::HostPort;
+use holdfast_raft::barrier::RootKey;
 use holdfast_raft::version::{KNOWN, OLDEST};
 use serde_json::{Value, json};
 
@@ -91,6 +94,15 @@ impl Site {
     async fn status(&self) -> Value {
         let status = self.node.call(Operation::Read, "sys/replication/dr/status", "", json!({})).await;
         Value::Object(status.expect("a status").data.expect("data"))
+    }
+
+    /// Replaces the only share, and returns the last answer.
+    async fn rekey(&self, share: &str) -> Value {
+        let bare = |answer: Result<Response, Error>| -> Value {
+            serde_json::from_slice(&answer.expect("an answer").raw.expect("a bare answer").body).expect("JSON")
+        };
+        let begun = bare(self.post("sys/rekey/init", json!({ "secret_shares": 1, "secret_threshold": 1 })).await);
+        bare(self.post("sys/rekey/update", json!({ "key": share, "nonce": begun["nonce"] })).await)
     }
 
     async fn token_for(&self, id: &str) -> String {
@@ -335,15 +347,17 @@ async fn assert_saved_before_copy(a: &Site, b: &Site) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_secondary_takes_the_primarys_shares_also_after_a_rekey() {
+async fn a_secondary_takes_the_primarys_shares_and_root_key_after_a_rekey() {
     let (a, b, token) = sites().await;
-    let bare = |answer: Result<Response, Error>| -> Value {
-        serde_json::from_slice(&answer.expect("an answer").raw.expect("a bare answer").body).expect("JSON")
-    };
-    let begun = bare(a.post("sys/rekey/init", json!({ "secret_shares": 1, "secret_threshold": 1 })).await);
-    let made = bare(a.post("sys/rekey/update", json!({ "key": a.node.share, "nonce": begun["nonce"] })).await);
+    let old_keys = a.node.core().node.require_unsealed().await.expect("the keys").keyring;
+    let made = a.rekey(&a.node.share).await;
     assert!(made["warnings"][0].to_string().contains("keep the old shares"), "{made}");
     b.until_in_step_with(&a).await;
+    for site in [&a, &b] {
+        let key = schema::key(Kind::RootKey, b"");
+        let stored = site.node.core().raft.state().get(&key).await.expect("the state").expect("a root key");
+        assert!(RootKey::unwrap_under(&old_keys, &codec::decode(&key, &stored.value).expect("a record")).is_err());
+    }
     b.operate("disable", json!({}), &token).await.expect("a cluster of its own");
     b.post("sys/seal", json!({})).await.expect("a seal");
     for old in [&b.node.share, &a.node.share] {
@@ -351,6 +365,21 @@ async fn a_secondary_takes_the_primarys_shares_also_after_a_rekey() {
     }
     b.node.unseal_with(made["keys"][0].as_str().expect("a share")).await;
     assert!(b.read("before").await.is_ok());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_former_primary_stores_no_new_root_key_under_its_old_keys() {
+    let (a, b, token) = sites().await;
+    a.dr("primary/demote", json!({})).await.expect("a demotion");
+    b.operate("promote", json!({}), &token).await.expect("a promotion");
+    b.rekey(&a.node.share).await;
+    b.write("at-b").await;
+    a.operate("update-primary", json!({ "token": b.token_for("a").await }), &token).await.expect("a new primary");
+    assert!(!a.node.has_key_with("root-key").await);
+    a.until_in_step_with(&b).await;
+    b.dr("primary/demote", json!({})).await.expect("a demotion");
+    a.operate("promote", json!({}), &token).await.expect("a promotion");
+    a.read("at-b").await.expect("a secret");
 }
 
 #[tokio::test(flavor = "multi_thread")]

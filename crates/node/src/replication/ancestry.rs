@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::Replication;
 use super::connection::Connection;
-use super::messages::{ClusterInfo, SiteRequest, TERMS_VERSION};
+use super::messages::{ClusterInfo, EVIDENCE_VERSION, SiteRequest};
 use crate::history::{self, Cause, Entry, History};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::pairs::PairReader;
@@ -63,7 +63,7 @@ impl Replication {
         own: Position,
         theirs: Position,
     ) -> Result<Ancestry> {
-        let their_term = match about.version >= TERMS_VERSION {
+        let their_term = match about.version >= EVIDENCE_VERSION {
             true => line.call(&SiteRequest::TermAt(own.index)).await?,
             false => None,
         };

@@ -15,6 +15,7 @@ use super::connection::Connection;
 use super::messages::{CheckpointInfo, ClusterInfo, SiteRequest};
 use super::ranges::{self, KeyBounds, RangeSummary};
 use super::records::{self, LostWrites, Primary};
+use super::seals::CopySource;
 use super::status::{NEVER_CURRENT, PullPhase};
 use super::{Replication, lock};
 use holdfast_backend::logical::{Error, Result};
@@ -94,7 +95,8 @@ impl Replication {
             None => Ancestry::Uncertain,
         };
         // A seal that cannot take the primary's keys is found before the long part.
-        self.site_writes_for_copy(&opened).await?;
+        let source = CopySource { line, version: about.version, opened: &opened };
+        self.site_writes_for_copy(&source).await?;
         tracing::info!(from = line.address, keys = opened.keys, "replication: comparing all records with the primary");
         lock(&self.progress).keys = (0, opened.keys);
         let own = CheckpointReader::open(&self.runtime.offload, own).await?;
@@ -129,7 +131,7 @@ impl Replication {
         written?;
         tokio::select! {
             biased;
-            committed = self.commit_copy(&site, &opened, (file, current_at), partial) => committed?,
+            committed = self.commit_copy(&site, &source, (file, current_at), partial) => committed?,
             () = retain_primary_log(line, opened.at) => {}
         }
         self.metrics.observe(Metric::ReplicationCopyTime, self.runtime.clock.boot().saturating_sub(began));
@@ -143,7 +145,7 @@ impl Replication {
     async fn commit_copy(
         &self,
         site: &Site,
-        opened: &CheckpointInfo,
+        source: &CopySource<'_>,
         (file, current_at): (StagedFile, UnixTime),
         partial: &mut Option<PartialCopy>,
     ) -> Result<()> {
@@ -151,10 +153,10 @@ impl Replication {
             let _keys_stay = self.keys_stay.lock().await;
             let mut proposed = None;
             let command = async {
-                let (epoch, turn, beside) = (site.epoch, site.standing.turn, self.site_writes_for_copy(opened).await?);
+                let (epoch, turn, beside) = (site.epoch, site.standing.turn, self.site_writes_for_copy(source).await?);
                 hold_point("copy-prepared").await;
                 proposed = partial.take();
-                let adopt = InstallCopy { epoch, turn, file, at: opened.at, current_at, site: beside };
+                let adopt = InstallCopy { epoch, turn, file, at: source.opened.at, current_at, site: beside };
                 Ok::<_, Error>(CommandBody::Adopt(Box::new(adopt)))
             };
             if self.raft.install_copy(file, command).await? {

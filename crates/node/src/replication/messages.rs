@@ -9,13 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use super::records::PromotionClaim;
 use super::role::ReignReport;
+use holdfast_base::records::plain;
 use holdfast_base::runtime::UnixTime;
 use holdfast_raft::log_steps::StepBatch;
 use holdfast_raft::sites::{Mode, Position};
 use holdfast_raft::state::SetHash;
 
-/// The cluster version from which a primary answers [`SiteRequest::TermAt`].
-pub(super) const TERMS_VERSION: u32 = 8;
+/// The cluster version from which a primary answers [`SiteRequest::TermAt`] and the requests after it.
+pub(super) const EVIDENCE_VERSION: u32 = 8;
 
 /// A request to a node of another site.
 #[derive(Debug, Serialize, Deserialize)]
@@ -34,8 +35,12 @@ pub(super) enum SiteRequest {
     Fetch { at: Position, from: Bytes, to: Option<Bytes> },
     /// Returns whether another secondary has stopped asking, so that it may have been promoted.
     Siblings,
-    /// Returns the term of the entry at this index, if the log still has it. It needs [`TERMS_VERSION`].
+    /// Returns the term of the entry at this index, if the log still has it.
     TermAt(u64),
+    /// Returns whether the node's keyring has all keys of this one, which this root key encrypts.
+    HasKeys(plain::RootKey, plain::Keyring),
+    /// Returns the present root key, encrypted by this former one. Returns `None` if the node has never had that one.
+    RootKey(plain::RootKey),
 }
 
 /// A node's view of its cluster.

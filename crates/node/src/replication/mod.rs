@@ -12,7 +12,7 @@
 //! | `connection`, `pull`, `peer_order` | a secondary's connection, its loop, and the order in which it asks the primary's members |
 //! | `ranges`, `copy` | the first copy, a gap in the log and a failback: compare ranges, fetch those that differ |
 //! | `ancestry` | whether the primary has had the writes that a copy overwrites |
-//! | `seals` | a secondary's seal and secrets beside the primary's keys |
+//! | `seals`, `root_key` | a secondary's seal and secrets beside the primary's keys, and the way of a new root key |
 //! | `fence` | stops a primary when a later one exists |
 //! | `status` | lag, status and metrics |
 
@@ -29,6 +29,7 @@ mod pull;
 mod ranges;
 mod records;
 mod role;
+mod root_key;
 mod seals;
 mod serve;
 mod status;

@@ -65,8 +65,14 @@ impl Replication {
         let _keys_stay = self.keys_stay.lock().await;
         let (now, keyring) = (self.site(), self.node.require_unsealed().await?.keyring);
         self.expect_mode(&now, mode)?;
-        let has_same_root = self.has_root_key(&root).await?;
         let is_same_set = now.standing.set == welcome.set;
+        let mut primary =
+            Primary { peer: token.primary, name: token.name, entrance: token.entrance, version: 0, own_reign: None };
+        // After a rekey, the copy asks for the root key. On this disk, the old keys would decrypt it.
+        let has_same_root = self.has_root_key(&root).await?
+            || is_same_set
+                && now.standing.has_copy
+                && self.new_primary_has_own_keys(primary.with_all_addresses()).await?;
         let keeps_copy = now.standing.has_copy && is_same_set && has_same_root;
         // Until the first copy from that primary, `disable` would serve the present one without a check.
         if let Some(reason) = self.role_inputs(&now, &self.own_view(), true)?.version_obstacle().filter(|_| !keeps_copy)
@@ -74,7 +80,7 @@ impl Replication {
             return Err(Error::invalid(format!("this secondary cannot change to a primary with other data: {reason}")));
         }
         // The operation tokens from shares end too: the holders of the new primary's shares have not created them.
-        let joined = records::predecessor_name(&token.primary.cluster_id);
+        let joined = records::predecessor_name(&primary.peer.cluster_id);
         let keeps_predecessor = |name: &[u8]| is_same_set && name.starts_with(records::PREDECESSORS) && name != joined;
         let stays = |name: &[u8]| keeps_predecessor(name) || keeps_copy && name == records::NEW_SHARES;
         let mut writes = records::delete_matching(&now, |name| !stays(name));
@@ -91,18 +97,12 @@ impl Replication {
             writes.push(records::put(schema::HANDED_ROOT_KEY, &root.wrap_under(&keyring, &self.runtime.entropy)));
         }
         let earlier = records::last_primary(&now)?.filter(|_| keeps_copy);
-        let own_reign = match (now.standing.source, now.standing.followed) {
+        primary.own_reign = match (now.standing.source, now.standing.followed) {
             (Some(source), _) => is_same_set.then_some(source.start.position.reign),
             (None, None) => earlier.as_ref().and_then(|earlier| earlier.own_reign),
             (None, Some(_)) => None,
         };
-        let primary = Primary {
-            peer: token.primary,
-            name: token.name,
-            entrance: token.entrance,
-            version: welcome.version.max(earlier.map_or(0, |earlier| earlier.version)),
-            own_reign,
-        };
+        primary.version = welcome.version.max(earlier.map_or(0, |earlier| earlier.version));
         writes.push(records::put(records::PRIMARY, &primary));
         self.commit_mode_change(
             &now,

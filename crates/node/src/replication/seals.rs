@@ -6,11 +6,16 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::Replication;
-use super::messages::CheckpointInfo;
+use super::connection::Connection;
+use super::messages::{CheckpointInfo, EVIDENCE_VERSION};
 use super::records::{self, PendingShares};
+use crate::seal::SharesKey;
 use crate::seal::auto::{AutoSeal, RecoveryConfig};
 use crate::seal::key::SHAMIR;
+use crate::unseal::auto_unseal::change::SealRequest;
 use crate::unseal::auto_unseal::fetch_key::unwrap_with_any_kms;
+use crate::unseal::auto_unseal::members::offer_root_key;
+use crate::unseal::new_keys::NewKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
 use holdfast_base::records::plain::{self, SealConfig};
@@ -23,6 +28,17 @@ use holdfast_raft::state::Site;
 /// The reason why a cluster with shares cannot take the root key of one with a KMS.
 pub(super) const NEEDS_KMS: &str = "a KMS unseals the primary, so no shares can unseal its root key: give this cluster a \
                                     KMS too (operator unseal -migrate), then try again";
+
+const OTHER_ROOT_KEY: &str = "the primary has a root key that this secondary cannot get, for example since a snapshot of \
+                              another cluster was restored there: call update-primary with a new activation token";
+
+/// The checkpoint that a secondary copies, and the node of the primary that has it.
+pub(super) struct CopySource<'a> {
+    pub line: &'a Connection,
+    /// The primary's cluster version.
+    pub version: u32,
+    pub opened: &'a CheckpointInfo,
+}
 
 /// Returns the records of a primary's seal without the parts that only its KMS protects.
 pub(super) fn strip_kms_parts(mut records: Vec<(Bytes, Bytes)>) -> Vec<(Bytes, Bytes)> {
@@ -51,12 +67,16 @@ fn merge_primary_shares(own: &SealConfig, theirs: &[(Bytes, Bytes)]) -> Result<O
         theirs.iter().filter(|(key, _)| wanted.contains(key)).cloned().collect()
     };
     // If the primary has no shares, the secondary keeps its own: operators need some to make a DR token.
-    let config = find_seal_config(theirs)?.filter(|config| config.threshold > 0 && config.check_key != own.check_key);
+    // The same shares have another root key after a migration to a KMS and back.
+    let is_new = |config: &SealConfig| {
+        config.check_key != own.check_key || config.kind == SHAMIR && own.kind == SHAMIR && config != own
+    };
+    let config = find_seal_config(theirs)?.filter(|config| config.threshold > 0 && is_new(config));
     let Some(config) = config else { return Ok(Some(BTreeMap::new())) };
     match AutoSeal::from_config(own)? {
         None => Ok((config.kind == SHAMIR).then(|| taken(&keys))),
         Some(auto) => {
-            let auto = auto.renew_shares_copy(None);
+            let auto = auto.clear_shares_copy();
             let mut records = taken(&keys[1..2]);
             records.insert(keys[0].clone(), codec::encode(&auto.config(RecoveryConfig::from_config(&config))));
             Ok(Some(records))
@@ -108,26 +128,18 @@ impl Replication {
     ///
     /// # Errors
     /// If the copy has another keyring, and this node is sealed, lacks its root key, or cannot reach its KMS.
-    pub(super) async fn site_writes_for_copy(&self, opened: &CheckpointInfo) -> Result<SiteWrites> {
-        let (site, mut config) = (self.site(), self.own_seal().await?);
+    pub(super) async fn site_writes_for_copy(&self, source: &CopySource<'_>) -> Result<SiteWrites> {
+        let (site, mut config, opened) = (self.site(), self.own_seal().await?, source.opened);
         // A primary that has handed over another root key must not get its shares onto the present keyring.
         let needs_other_root = !site.standing.has_copy && site.names().any(|name| name == schema::HANDED_ROOT_KEY);
         let (keyring_key, mut records) = (schema::key(Kind::Keyring, b""), BTreeMap::new());
         let own_keyring = self.raft.state().get(&keyring_key).await?;
-        if needs_other_root || own_keyring.is_none_or(|own| own.value != opened.keyring) {
+        let needs_keys = needs_other_root
+            || own_keyring.is_none_or(|own| own.value != opened.keyring)
+                && !self.can_copy_sealed(source, &config).await?;
+        if needs_keys {
             let held = self.node.require_unsealed().await?.keyring;
-            let theirs: plain::Keyring = codec::decode(&keyring_key, &opened.keyring)?;
-            let mut roots = self.node.root_keys(&held).await?;
-            if needs_other_root {
-                roots = roots.into_iter().skip(1).collect();
-            }
-            let opens = |root| Some((Keyring::decrypt(&root, &theirs).ok()?, root));
-            let (keyring, root) = roots.into_iter().find_map(opens).ok_or_else(|| {
-                Error::invalid(
-                    "the primary has another root key now, since a snapshot of another cluster was restored there: call \
-                     update-primary with a new activation token",
-                )
-            })?;
+            let (keyring, root) = self.open_keyring(source, &held, needs_other_root).await?;
             for (key, stored) in self.raft.state().records_of_site().await? {
                 if schema::is_encrypted(&key) {
                     let sealed = keyring.seal(&self.runtime.entropy, &key, &held.open(&key, &stored.value)?);
@@ -135,26 +147,78 @@ impl Replication {
                 }
             }
             if !self.has_root_key(&root).await? {
-                config = self.rewrap_seal(&root, config, opened).await?;
+                config = self.rewrap_seal(&root, &keyring, config, opened, &mut records).await?;
                 records.insert(schema::key(Kind::SealConfig, b""), codec::encode(&config));
+                if !needs_other_root {
+                    offer_root_key(&self.node, root.wrap_under(&held, &self.runtime.entropy)).await?;
+                }
             }
         }
         Ok(SiteWrites { before: site.own, writes: self.share_update_writes(&site, &config, &opened.seal, records)? })
     }
 
-    /// Returns this cluster's seal around another root key.
-    async fn rewrap_seal(&self, root: &RootKey, own: SealConfig, opened: &CheckpointInfo) -> Result<SealConfig> {
+    /// Returns whether this node is sealed, and needs no key for the copy. Its operators may have only the primary's new shares.
+    async fn can_copy_sealed(&self, source: &CopySource<'_>, own: &SealConfig) -> Result<bool> {
+        let takes_seal = |theirs: SealConfig| theirs.kind == SHAMIR && own.kind == SHAMIR;
+        Ok(self.node.cached_secrets().is_none()
+            && source.version >= EVIDENCE_VERSION
+            && find_seal_config(&source.opened.seal)?.is_some_and(takes_seal)
+            && self.primary_has_own_keys(source.line).await?)
+    }
+
+    /// Returns the keyring of the checkpoint, and its root key.
+    async fn open_keyring(
+        &self,
+        source: &CopySource<'_>,
+        held: &Keyring,
+        skips_own: bool,
+    ) -> Result<(Keyring, RootKey)> {
+        let theirs: plain::Keyring = codec::decode(&schema::key(Kind::Keyring, b""), &source.opened.keyring)?;
+        let open = async || {
+            let mut roots = self.node.root_keys(held).await?.into_iter().skip(skips_own.into());
+            Ok::<_, Error>(roots.find_map(|root| Some((Keyring::decrypt(&root, &theirs).ok()?, root))))
+        };
+        if let Some(keys) = open().await? {
+            return Ok(keys);
+        }
+        if source.version >= EVIDENCE_VERSION {
+            self.fetch_root_key(source.line, held).await?;
+        }
+        open().await?.ok_or_else(|| Error::invalid(OTHER_ROOT_KEY))
+    }
+
+    /// Returns this cluster's seal around another root key. The secrets of a new seal key go to `records`.
+    async fn rewrap_seal(
+        &self,
+        root: &RootKey,
+        keyring: &Keyring,
+        own: SealConfig,
+        opened: &CheckpointInfo,
+        records: &mut BTreeMap<Bytes, Bytes>,
+    ) -> Result<SealConfig> {
+        let (node, entropy, version) = (&self.node, &self.runtime.entropy, self.raft.cluster_version());
         match (AutoSeal::from_config(&own)?, find_seal_config(&opened.seal)?) {
+            // The primary's old shares would find the present seal key in any old image of this site.
+            (Some(auto), _) if auto.has_shares_copy() && self.site().standing.has_copy => {
+                let new = node.prepare_seal(&own, SealRequest::NewKey, Some(root), None).await?;
+                let keys = NewKeys { challenge: new.challenge.as_ref(), ..NewKeys::default() };
+                records.extend(node.encrypt_secrets(&keys, keyring).map(|(key, value)| (key, value.into_bytes())));
+                Ok(new.config)
+            }
             (Some(auto), _) => {
-                let key = unwrap_with_any_kms(&self.node, &auto)
-                    .await
-                    .map_err(|error| Error::Unavailable(error.to_string()))?;
-                Ok(AutoSeal::new(&key, root, auto.copies, &self.runtime.entropy)
-                    .config(RecoveryConfig::from_config(&own)))
+                let key =
+                    unwrap_with_any_kms(node, &auto).await.map_err(|error| Error::Unavailable(error.to_string()))?;
+                Ok(AutoSeal::new(&key, root, auto.copies, entropy).config(RecoveryConfig::from_config(&own)))
             }
             // The primary's seal and its secrets replace this one.
             (None, Some(theirs)) if theirs.kind == SHAMIR => Ok(own),
-            (None, _) => Err(Error::invalid(NEEDS_KMS)),
+            // The primary has migrated to a KMS, and this site must follow it until it has one too.
+            (None, _) => match node.stored_shares_key(&own).await? {
+                Some(people) if self.site().standing.has_copy && version >= SharesKey::AGREEMENT_VERSION => {
+                    Ok(people.wrap_root(root, own, entropy))
+                }
+                _ => Err(Error::invalid(NEEDS_KMS)),
+            },
         }
     }
 
@@ -204,6 +268,8 @@ mod tests {
             Some(replicated_records(&theirs).into_iter().collect())
         );
         assert!(merge_primary_shares(&theirs, &replicated_records(&theirs)).unwrap().unwrap().is_empty());
+        let rewrapped = SealConfig { wrapped_root_key: "another root key".into(), ..theirs.clone() };
+        assert_eq!(merge_primary_shares(&theirs, &replicated_records(&rewrapped)).unwrap().unwrap().len(), 4);
         let with_kms = kms_seal_config(&SealKey::generate(&entropy), &root, &entropy);
         assert!(
             merge_primary_shares(&own, &replicated_records(&with_kms)).unwrap().is_none(),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::messages::{self, CheckpointInfo, ClusterInfo, SiteRequest, StepsReply, encode};
 use super::role::RoleInputs;
-use super::{LOOK, Replication, lock, ranges, records, seals};
+use super::{LOOK, Replication, lock, ranges, records, root_key, seals};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::limits;
 use holdfast_base::records::schema::{self, Kind};
@@ -92,6 +92,8 @@ impl Replication {
                 self.read_range(cluster_id, at, (from, to)).await.map(|bytes| encode(&bytes))
             }
             SiteRequest::TermAt(index) => Ok(encode(&self.raft.term_at(index))),
+            SiteRequest::HasKeys(root, keyring) => self.has_keys_of(&root, &keyring).await.map(|has| encode(&has)),
+            SiteRequest::RootKey(former) => self.hand_over_root_key(cluster_id, &former).await.map(|key| encode(&key)),
             SiteRequest::Siblings => Ok(encode(&self.has_silent_sibling(cluster_id).await)),
         };
         plant!("revoked-while-waiting", return answer.map_err(|error| error.to_string()));
@@ -166,7 +168,8 @@ impl Replication {
             }
             None => None,
         };
-        let steps = steps.map(|mut steps| {
+        // A secondary that followed such steps might never unseal again. A copy changes its seal too.
+        let steps = steps.filter(|steps| !root_key::replaces_root_key(steps)).map(|mut steps| {
             steps.seal = seals::strip_kms_parts(steps.seal);
             steps
         });

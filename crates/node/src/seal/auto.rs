@@ -52,8 +52,8 @@ impl SealKeyCopy {
     }
 
     /// Returns the copy that the operators' shares can decrypt, if shares are one of several seals.
-    pub fn by_shares(key: &SealKey, people: &SharesKey, entropy: &Entropy) -> SealKeyCopy {
-        let blob = people.wrap(key, entropy);
+    pub fn by_shares(key: &SealKey, people: &SharesKey, cluster_version: u32, entropy: &Entropy) -> SealKeyCopy {
+        let blob = people.wrap(key, cluster_version, entropy);
         let (key_id, context) = (hex::encode(people.check_key), String::new());
         SealKeyCopy { name: SHAMIR.into(), kind: SHAMIR.into(), key_id, context, blob }
     }
@@ -125,22 +125,15 @@ impl AutoSeal {
         recovery.unwrap_key(&copy.blob).filter(|key| key.check_key() == self.check_key)
     }
 
-    /// Replaces the shares of `old` by those of `new`.
-    pub(super) fn replace_shares(mut self, old: &SealKey, new: &SealKey, entropy: &Entropy) -> AutoSeal {
-        if let Some(key) = self.open_by_shares(old) {
-            self.copies.retain(|copy| copy.kind != SHAMIR);
-            self.copies.push(SealKeyCopy::by_shares(&key, &new.shares_key(), entropy));
-        }
-        self
+    /// Returns whether shares are one of the seals.
+    pub(crate) fn has_shares_copy(&self) -> bool {
+        self.copies.iter().any(|copy| copy.kind == SHAMIR)
     }
 
-    /// Replaces the copy of the shares, if there is one, by that of `made`. If `made` has none for this seal key, an empty
-    /// copy keeps the place, and the active node fills it.
-    pub(crate) fn renew_shares_copy(mut self, made: Option<&AutoSeal>) -> AutoSeal {
-        let made = made.filter(|made| made.check_key == self.check_key);
-        let new = made.and_then(|made| made.copies.iter().find(|copy| copy.kind == SHAMIR));
+    /// Empties the copy of the shares, if there is one. It keeps the place, and the active node fills it.
+    pub(crate) fn clear_shares_copy(mut self) -> AutoSeal {
         for copy in self.copies.iter_mut().filter(|copy| copy.kind == SHAMIR) {
-            (copy.key_id, copy.blob) = new.map(|new| (new.key_id.clone(), new.blob.clone())).unwrap_or_default();
+            (copy.key_id, copy.blob) = Default::default();
         }
         self
     }
@@ -208,15 +201,14 @@ mod tests {
     fn shares_as_one_of_several_seals_unseal_until_they_are_replaced() {
         let entropy = Entropy::seeded_u64(3);
         let [key, old, new] = std::array::from_fn(|_| SealKey::generate(&entropy));
-        let copies = vec![copy(&key), SealKeyCopy::by_shares(&key, &old.shares_key(), &entropy)];
-        let auto = AutoSeal::new(&key, &RootKey::generate(&entropy), copies, &entropy);
-        assert!(auto.open_by_shares(&old).is_some() && auto.open_by_shares(&new).is_none());
-        let auto = auto.replace_shares(&old, &new, &entropy);
-        assert!(auto.open_by_shares(&old).is_none() && auto.open_by_shares(&new).is_some());
-        assert_eq!(auto.copies.len(), 2);
-        let stored = SharesKey::decode(&new.shares_key().encode(7)).expect("readable");
-        let copy = SealKeyCopy::by_shares(&key, &stored, &entropy);
-        assert!(new.unwrap_key(&copy.blob).is_some_and(|opened| opened.check_key() == key.check_key()));
+        let stored = SharesKey::decode(&old.shares_key().encode(7)).expect("readable");
+        for version in [7, 8] {
+            let copies = vec![copy(&key), SealKeyCopy::by_shares(&key, &stored, version, &entropy)];
+            let auto = AutoSeal::new(&key, &RootKey::generate(&entropy), copies, &entropy);
+            assert!(auto.open_by_shares(&old).is_some() && auto.open_by_shares(&new).is_none());
+            let auto = auto.clear_shares_copy();
+            assert!(auto.open_by_shares(&old).is_none() && auto.has_shares_copy());
+        }
         assert!(SharesKey::decode(&new.shares_key().encode(7)[1..]).is_none());
     }
 

@@ -62,7 +62,12 @@ pub fn init_auto(auto: AutoInitParams, name: &str, now: UnixTime, entropy: &Entr
             Some(params) => {
                 let people = SealKey::generate(entropy);
                 if shares_open {
-                    copies.push(SealKeyCopy::by_shares(&key, &people.shares_key(), entropy));
+                    copies.push(SealKeyCopy::by_shares(
+                        &key,
+                        &people.shares_key(),
+                        SharesKey::AGREEMENT_VERSION,
+                        entropy,
+                    ));
                 }
                 let shares = split_seal_key(&people, params, entropy);
                 let shares_key = people.shares_key_for(&shares);

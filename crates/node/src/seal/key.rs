@@ -3,7 +3,7 @@
 //! nodes.
 
 use bytes::Bytes;
-use ed25519_dalek::{Signer, SigningKey};
+use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
 use hkdf::Hkdf;
 use sha2::Sha256;
 use zeroize::Zeroizing;
@@ -68,7 +68,14 @@ impl SealKey {
 
     /// Reverses [`SharesKey::wrap`]. Returns `None` if another key encrypted it.
     pub(super) fn unwrap_key(&self, wrapped: &[u8]) -> Option<SealKey> {
-        self.derive(COPY).decrypt(COPY, wrapped).and_then(|key| SealKey::from_slice(&key).ok())
+        let key = self.decrypt_agreed(COPY, wrapped).or_else(|| self.derive(COPY).decrypt(COPY, wrapped))?;
+        SealKey::from_slice(&key).ok()
+    }
+
+    /// Reverses [`SharesKey::encrypt_agreed`].
+    fn decrypt_agreed(&self, context: &[u8], bytes: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+        let (sender, encrypted) = bytes.split_first_chunk()?;
+        agree(&self.derive(COPY), &self.signing_key(), sender, sender)?.decrypt(context, encrypted)
     }
 
     /// Decrypts the root key of `config`.
@@ -83,7 +90,8 @@ impl SealKey {
         if self.check_key() != check_key {
             return Err(SealError::WrongKey);
         }
-        let root = self.derive(WRAP).decrypt(&wrap_context(&check_key), &wrapped);
+        let context = wrap_context(&check_key);
+        let root = self.derive(WRAP).decrypt(&context, &wrapped).or_else(|| self.decrypt_agreed(&context, &wrapped));
         root.and_then(|root| RootKey::from_slice(&root)).ok_or(SealError::WrongKey)
     }
 
@@ -169,8 +177,7 @@ impl ChallengeKey {
 }
 
 /// Encrypts the seal key so that the unseal shares can decrypt it. This key is stored behind the barrier. So the server
-/// can replace the seal key, or add the shares to a KMS, while no operator enters shares. It gives no additional
-/// access: a reader of the barrier can already read everything that it decrypts.
+/// can replace the seal key, or add the shares to a KMS, while no operator enters shares.
 #[derive(Clone)]
 pub struct SharesKey {
     key: Key,
@@ -184,9 +191,30 @@ impl SharesKey {
     /// The cluster version from which the record may have a verifier.
     pub const VERIFIER_VERSION: u32 = 8;
 
+    /// The cluster version from which members decrypt what [`SharesKey::encrypt_agreed`] returns.
+    pub const AGREEMENT_VERSION: u32 = 8;
+
     /// Encrypts a seal key.
-    pub(super) fn wrap(&self, key: &SealKey, entropy: &Entropy) -> Bytes {
-        self.key.encrypt(entropy, COPY, key.danger_expose()).into()
+    pub(super) fn wrap(&self, key: &SealKey, cluster_version: u32, entropy: &Entropy) -> Bytes {
+        match cluster_version >= SharesKey::AGREEMENT_VERSION {
+            true => self.encrypt_agreed(COPY, key.danger_expose(), entropy),
+            false => self.key.encrypt(entropy, COPY, key.danger_expose()).into(),
+        }
+    }
+
+    /// Returns the seal of these unseal shares around another root key.
+    pub(crate) fn wrap_root(&self, root: &RootKey, config: SealConfig, entropy: &Entropy) -> SealConfig {
+        let wrapped_root_key = self.encrypt_agreed(&wrap_context(&self.check_key), root.key().danger_expose(), entropy);
+        SealConfig { wrapped_root_key, ..config }
+    }
+
+    /// Returns the public half of a new key pair, and a ciphertext that only the shares decrypt. The stored key alone must
+    /// not, because a retired KMS finds it in any old snapshot.
+    fn encrypt_agreed(&self, context: &[u8], plaintext: &[u8], entropy: &Entropy) -> Bytes {
+        let secret = SigningKey::from_bytes(Key::generate(entropy).danger_expose());
+        let sender = secret.verifying_key().to_bytes();
+        let key = agree(&self.key, &secret, &self.check_key, &sender).expect("a check key is a public key");
+        [&sender[..], &key.encrypt(entropy, context, plaintext)].concat().into()
     }
 
     /// Returns the key in the form in which it is stored behind the barrier.
@@ -213,6 +241,15 @@ impl SharesKey {
 const SHARES_FORMAT: u8 = 1;
 const VERIFIER_FORMAT: u8 = 2;
 
+/// Derives a key from `stored` and from X25519 between two Ed25519 keys. The check key is the only public key that all
+/// earlier shares have. With `stored`, a break of the curve alone reveals nothing.
+fn agree(stored: &Key, secret: &SigningKey, public: &[u8; 32], sender: &[u8; 32]) -> Option<Key> {
+    let public = VerifyingKey::from_bytes(public).ok()?.to_montgomery();
+    let (shared, mut key) = (Zeroizing::new(public.mul_clamped(secret.to_scalar_bytes()).to_bytes()), Key::zero());
+    let hkdf = Hkdf::<Sha256>::new(Some(stored.danger_expose()), &*shared);
+    hkdf.expand_multi_info(&[AGREE, sender], key.danger_expose_mut()).ok().map(|()| key)
+}
+
 /// Returns the associated data of the encrypted root key.
 fn wrap_context(check_key: &[u8; 32]) -> Vec<u8> {
     [WRAP, b"\0", check_key.as_slice()].concat()
@@ -222,13 +259,14 @@ pub const SHAMIR: &str = "shamir";
 
 const WRAP: &[u8] = b"holdfast seal 1: wrap root key";
 const COPY: &[u8] = b"holdfast seal 1: wrap seal key";
+const AGREE: &[u8] = b"holdfast seal 1: agree with shares";
 const SIGN: &[u8] = b"holdfast seal 1: check key";
 const CHALLENGE: &[u8] = b"holdfast seal 1: join challenge";
 const TOKEN: &[u8] = b"holdfast seal 1: token of local access";
 
 #[cfg(test)]
 mod tests {
-    use ed25519_dalek::{Signature, VerifyingKey};
+    use ed25519_dalek::Signature;
 
     use super::*;
 
@@ -250,6 +288,21 @@ mod tests {
         altered[20] ^= 1;
         let altered = SealConfig { wrapped_root_key: altered.into(), ..config };
         assert_eq!(seal.unwrap_root(&altered).err(), Some(SealError::WrongKey));
+    }
+
+    #[test]
+    fn the_stored_key_of_the_shares_decrypts_nothing_that_it_encrypts() {
+        let entropy = Entropy::seeded_u64(4);
+        let [people, seal, other] = std::array::from_fn(|_| SealKey::generate(&entropy));
+        let (stored, root) = (people.shares_key(), RootKey::generate(&entropy));
+        let copy = stored.wrap(&seal, SharesKey::AGREEMENT_VERSION, &entropy);
+        assert_eq!(people.unwrap_key(&copy).map(|key| key.check_key()), Some(seal.check_key()));
+        assert!(other.unwrap_key(&copy).is_none());
+        assert!([&copy[..], &copy[32..]].iter().all(|bytes| stored.key.decrypt(COPY, bytes).is_none()));
+
+        let config =
+            stored.wrap_root(&root, people.wrap_root(&RootKey::generate(&entropy), PARAMS, &entropy), &entropy);
+        assert!(people.unwrap_root(&config).unwrap().key().constant_time_eq(root.key()));
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Replaces the shares, and with them the seal key. If services unseal the cluster, the shares are those of the recovery
-//! key, and the seal key stays the same.
+//! key, and the seal key is not part of the result.
 
 use bytes::Bytes;
 
@@ -40,8 +40,8 @@ impl NewSeal {
     pub fn config_after(&self, present: &SealConfig) -> Result<Option<SealConfig>, super::SealError> {
         Ok(match (AutoSeal::from_config(present)?, AutoSeal::from_config(&self.config)?) {
             (None, None) => (present.wrapped_root_key == self.replaced_root).then(|| self.config.clone()),
-            (Some(present), Some(made)) => {
-                Some(present.renew_shares_copy(Some(&made)).config(RecoveryConfig::from_config(&self.config)))
+            (Some(present), Some(_)) => {
+                Some(present.clear_shares_copy().config(RecoveryConfig::from_config(&self.config)))
             }
             _ => None,
         })
@@ -62,7 +62,7 @@ pub fn rekey(
     let new = SealKey::generate(entropy);
     if let Some(auto) = AutoSeal::from_config(present)? {
         key.verify(present)?;
-        return Ok(build_recovery_rekey(&auto.replace_shares(key, &new, entropy), &new, params, entropy));
+        return Ok(build_recovery_rekey(&auto, &new, params, entropy));
     }
     let present_root = key.unwrap_root(present)?;
     let config = new.wrap_root(root.as_ref().unwrap_or(&present_root), params, entropy);
@@ -149,32 +149,5 @@ mod tests {
         let by_people = key.wrap_root(&root, params, &entropy);
         assert!(made.seal.config_after(&by_people).expect("readable").is_none());
         assert!(create_recovery_shares(&by_people, params, &entropy).is_err());
-    }
-
-    #[test]
-    fn new_shares_get_a_copy_only_of_the_present_seal_key() {
-        let entropy = Entropy::seeded_u64(3);
-        let [key, next, old] = std::array::from_fn(|_| SealKey::generate(&entropy));
-        let (root, params) = (RootKey::generate(&entropy), ShareParams { shares: 1, threshold: 1 });
-        let config_with = |key: &SealKey| {
-            let wrapped = WrappedKey { key_id: "k1".into(), context: String::new(), blob: Bytes::new() };
-            let by_shares = SealKeyCopy::by_shares(key, &old.shares_key(), &entropy);
-            let copies = vec![SealKeyCopy::new("a", "static", wrapped), by_shares];
-            AutoSeal::new(key, &root, copies, &entropy).config(RecoveryConfig::from_key(&old, params))
-        };
-        let made = rekey(&old, &config_with(&key), None, params, &entropy).expect("the old shares fit");
-        let mut progress = UnsealProgress::new();
-        progress.add(&hex::encode(made.shares[0].danger_expose()), &entropy).expect("a share");
-        let new = progress.combine(&made.seal.config).expect("it fits").expect("it is enough");
-        let stored_over = |key: &SealKey| {
-            let stored = made.seal.config_after(&config_with(key)).expect("readable").expect("services still open it");
-            AutoSeal::from_config(&stored).expect("readable").expect("services open it")
-        };
-
-        let auto = stored_over(&key);
-        assert!(auto.open_by_shares(&new).is_some() && auto.open_by_shares(&old).is_none());
-        // The old shares must not open the new seal key. The active node fills the empty copy.
-        let copies = stored_over(&next).copies;
-        assert_eq!((copies[1].kind.as_str(), copies[1].blob.len()), ("shamir", 0));
     }
 }

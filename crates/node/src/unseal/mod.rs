@@ -12,7 +12,7 @@ pub mod driver;
 pub mod init;
 pub(crate) mod keys;
 pub mod local_access;
-mod new_keys;
+pub(crate) mod new_keys;
 pub(crate) mod pending;
 pub mod shares;
 pub(crate) mod state;

@@ -1,9 +1,13 @@
 //! Commits a new seal key together with a new root key and a new term of the keyring (protocol.md, section 5). No record
 //! leads from the old keys to the new ones, so the members get the new root key in a message before the commit.
 
+use bytes::Bytes;
+
 use super::attempts::new_shares::SealReplacement;
+use super::auto_unseal::change::SealRequest;
 use super::auto_unseal::members::offer_root_key;
 use crate::Node;
+use crate::seal::auto::AutoSeal;
 use crate::seal::{self, ChallengeKey, SharesKey};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
@@ -11,7 +15,7 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::plain::{self, SealConfig};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_raft::barrier::{BarrierTxn, RootKey};
+use holdfast_raft::barrier::{BarrierTxn, EncryptedValue, Keyring, RootKey};
 use holdfast_raft::sites::Mode;
 
 /// The cluster version from which members take a root key from a message.
@@ -19,21 +23,22 @@ const OFFER_VERSION: u32 = 8;
 
 /// The keys that change together with the record of the seal.
 #[derive(Default)]
-pub(super) struct NewKeys<'a> {
+pub(crate) struct NewKeys<'a> {
     pub root: Option<&'a RootKey>,
     pub challenge: Option<&'a ChallengeKey>,
     pub shares: Option<&'a SharesKey>,
 }
 
 impl Node {
-    /// Returns the root key for a new seal key, or `None` if the present one must stay.
+    /// Returns the root key for a new seal key, or `None` if the present one must stay. A secondary has its primary's.
     pub fn next_root_key(&self) -> Option<RootKey> {
-        self.may_replace_root_key().then(|| RootKey::generate(&self.runtime.entropy))
+        let may_replace = self.raft.cluster_version() >= OFFER_VERSION && self.raft.state().mode() != Mode::Secondary;
+        may_replace.then(|| RootKey::generate(&self.runtime.entropy))
     }
 
-    /// The sites of a replication set share their root key.
-    fn may_replace_root_key(&self) -> bool {
-        self.raft.cluster_version() >= OFFER_VERSION && self.raft.state().mode() == Mode::Disabled
+    pub(crate) async fn stored_root_key(&self) -> Result<plain::RootKey> {
+        let stored = self.state.read_plain(Kind::RootKey).await?;
+        stored.ok_or_else(|| Error::Internal("the root key's record is missing".into()))
     }
 
     /// Replaces the seal that the old shares belong to, in one commit.
@@ -44,16 +49,24 @@ impl Node {
         let present = present.map(|present| codec::decode::<SealConfig>(&key, &present.value)).transpose()?;
         let present = present.filter(|present| present.check_key == new.replaces);
         let config = present.map(|present| new.seal.config_after(&present)).transpose()?.flatten();
-        let Some(config) = config else {
+        let Some(mut config) = config else {
             return Err(Error::invalid("the unseal shares were replaced in the meantime: start again"));
         };
+        let (root, challenge, people) = (new.seal.root.as_ref(), new.seal.challenge_key.as_ref(), &new.seal.shares_key);
+        let mut keys = NewKeys { root, challenge, shares: Some(people) };
+        let (next_root, prepared);
+        // Shares that unseal beside a KMS would find the present seal key in any old snapshot.
+        if AutoSeal::from_config(&config)?.is_some_and(|auto| auto.has_shares_copy()) {
+            next_root = self.next_root_key();
+            prepared = self.prepare_seal(&config, SealRequest::NewKey, next_root.as_ref(), Some(people)).await?;
+            (config, keys.root, keys.challenge) = (prepared.config, next_root.as_ref(), prepared.challenge.as_ref());
+        }
         plant!("old-shares-stay", let config = self.seal_config().await?.unwrap_or(config));
         txn.raw_txn().put_plain(key, codec::encode(&config));
         if let Some(backup) = &new.backup {
             backup.store(&mut txn);
         }
-        let (root, challenge) = (new.seal.root.as_ref(), new.seal.challenge_key.as_ref());
-        self.commit_with_keys(txn, NewKeys { root, challenge, shares: Some(&new.seal.shares_key) }).await?;
+        self.commit_with_keys(txn, keys).await?;
         let SealConfig { shares, threshold, .. } = new.seal.config;
         tracing::warn!(shares, threshold, "the unseal shares were replaced: the old ones are no longer valid");
         // Services that keep the seal key may need a copy of the new one.
@@ -65,17 +78,8 @@ impl Node {
     pub(super) async fn commit_with_keys(&self, mut txn: BarrierTxn, new: NewKeys<'_>) -> Result<()> {
         let (entropy, held) = (&self.runtime.entropy, txn.keyring());
         let next = new.root.map(|root| (root, held.rotate(entropy, self.runtime.clock.now())));
-        let keyring = next.as_ref().map_or(&*held, |(_, next)| next);
-        let mut secrets = Vec::new();
-        if let Some(challenge) = new.challenge {
-            secrets.push((schema::CHALLENGE_KEY, seal::init::encode(challenge.danger_expose())));
-            // Makes the challenges invalid that joining nodes got for the old seal.
-            secrets.push((schema::COOKIE_KEY, seal::init::encode(&entropy.bytes())));
-        }
-        secrets.extend(new.shares.map(|shares| (schema::SHARES_KEY, shares.encode(self.raft.cluster_version()))));
-        for (name, value) in secrets {
-            let key = schema::key(Kind::ClusterSecret, name);
-            txn.raw_txn().put(key.clone(), keyring.seal(entropy, &key, &value));
+        for (key, value) in self.encrypt_secrets(&new, next.as_ref().map_or(&*held, |(_, next)| next)) {
+            txn.raw_txn().put(key, value);
         }
         if let Some((root, next)) = &next {
             let key = schema::key(Kind::Keyring, b"");
@@ -88,10 +92,26 @@ impl Node {
             txn.raw_txn().put_plain(key, codec::encode(&next.encrypt(root, entropy)));
             txn.raw_txn().put_plain(schema::key(Kind::RootKey, b""), codec::encode(&root.wrap_under(next, entropy)));
             offer_root_key(self, root.wrap_under(&held, entropy)).await?;
-            if !self.may_replace_root_key() {
-                return Err(Error::invalid("replication was enabled in the meantime: start again"));
-            }
         }
         self.state.commit(txn).await
+    }
+
+    /// Returns the records of the secrets that belong to a new seal key or to new shares.
+    pub(crate) fn encrypt_secrets(
+        &self,
+        new: &NewKeys<'_>,
+        keyring: &Keyring,
+    ) -> impl Iterator<Item = (Bytes, EncryptedValue)> {
+        let (entropy, mut secrets) = (&self.runtime.entropy, Vec::new());
+        if let Some(challenge) = new.challenge {
+            secrets.push((schema::CHALLENGE_KEY, seal::init::encode(challenge.danger_expose())));
+            // Makes the challenges invalid that joining nodes got for the old seal.
+            secrets.push((schema::COOKIE_KEY, seal::init::encode(&entropy.bytes())));
+        }
+        secrets.extend(new.shares.map(|shares| (schema::SHARES_KEY, shares.encode(self.raft.cluster_version()))));
+        secrets.into_iter().map(move |(name, value)| {
+            let key = schema::key(Kind::ClusterSecret, name);
+            (key.clone(), keyring.seal(entropy, &key, &value))
+        })
     }
 }

@@ -8,11 +8,10 @@ use super::{Migration, Seal, lock};
 use crate::Node;
 use crate::seal::auto::{AutoSeal, RecoveryConfig, SealKeyCopy};
 use crate::seal::key::SHAMIR;
-use crate::seal::{SealKey, ShareParams};
+use crate::seal::{ChallengeKey, SealKey, ShareParams, SharesKey};
 use crate::unseal::new_keys::NewKeys;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::records::plain::{self, SealConfig};
-use holdfast_base::records::schema::Kind;
+use holdfast_base::records::plain::SealConfig;
 use holdfast_raft::barrier::RootKey;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,11 +35,51 @@ const TRANSIT_CHAIN: &str =
 const NO_CHANGE: &str =
     "nothing to change: the seal matches the stanzas that the nodes have loaded. If you have edited them, send SIGHUP";
 
+/// A seal that the members have tried, and that is not committed yet.
+pub(crate) struct PreparedSeal {
+    pub config: SealConfig,
+    /// `None` if the seal key stays, and with it the root key.
+    pub challenge: Option<ChallengeKey>,
+    /// Names the nodes that have not tried the seal.
+    warning: Option<String>,
+}
+
 impl Node {
     /// Changes the cluster's seal in one commit. Returns a warning if nodes have not tried the new seal.
     pub async fn change_seal(&self, term: u64, request: SealRequest) -> Result<Option<String>> {
-        let present = self.seal_config().await?.ok_or(Error::Sealed)?;
-        let (auto, seals) = (AutoSeal::from_config(&present)?, self.seals.all_seals());
+        let (present, next_root) = (self.seal_config().await?.ok_or(Error::Sealed)?, self.next_root_key());
+        let PreparedSeal { config, challenge, warning } =
+            self.prepare_seal(&present, request, next_root.as_ref(), None).await?;
+        // A success would confirm an edit that no node has read.
+        if config == present && request != SealRequest::Migration {
+            return Err(Error::Invalid([NO_CHANGE.to_string()].into_iter().chain(warning).collect()));
+        }
+        let copies = AutoSeal::from_config(&config)?.map(|auto| auto.copies).unwrap_or_default();
+        let names: Vec<&str> = copies.iter().map(|copy| copy.name.as_str()).collect();
+        let what = format!("an operator has changed the seal; these seals can unseal: {}", names.join(", "));
+        let root = next_root.as_ref().filter(|_| challenge.is_some());
+        commit_seal(
+            self,
+            term,
+            &present,
+            &config,
+            NewKeys { root, challenge: challenge.as_ref(), shares: None },
+            &what,
+        )
+        .await?;
+        Ok(warning)
+    }
+
+    /// Returns the seal that follows `present`. A new seal key encrypts `next_root`, or else the present root key. `people`
+    /// is the key of shares that are not stored yet.
+    pub(crate) async fn prepare_seal(
+        &self,
+        present: &SealConfig,
+        request: SealRequest,
+        next_root: Option<&RootKey>,
+        people: Option<&SharesKey>,
+    ) -> Result<PreparedSeal> {
+        let (auto, seals) = (AutoSeal::from_config(present)?, self.seals.all_seals());
         self.seals.require_current().map_err(to_error)?;
         if self.seals.enabled().is_empty() {
             return Err(Error::invalid(NO_STANZA));
@@ -52,7 +91,7 @@ impl Node {
             if let Some(service) = seal.kms.as_ref().filter(|_| request != SealRequest::NewKey) {
                 seal.within_timeout(service.create_missing_key()).await.map_err(|error| seal.to_error(error))?;
             }
-            let check = check_seal(self, seal, &present, auto.as_ref()).await;
+            let check = check_seal(self, seal, present, auto.as_ref()).await;
             let is_same_key = match (check.copy, check.failure) {
                 (CopyState::Unknown, Some(error)) => return Err(seal.to_error(error)),
                 (CopyState::Unreadable, _) => false,
@@ -79,25 +118,24 @@ impl Node {
             None => None,
         };
         let is_new_key = kept.is_none();
-        let next_root = is_new_key.then(|| self.next_root_key()).flatten();
         let (mut new, key) = match kept {
             Some((auto, key)) => (AutoSeal { copies: Vec::new(), ..auto }, key),
             None => {
                 let (key, root) = (SealKey::generate(&self.runtime.entropy), root_key(self).await?);
-                (AutoSeal::new(&key, next_root.as_ref().unwrap_or(&root), Vec::new(), &self.runtime.entropy), key)
+                (AutoSeal::new(&key, next_root.unwrap_or(&root), Vec::new(), &self.runtime.entropy), key)
             }
         };
         for (seal, own) in enabled {
             new.copies.push(match own.filter(|_| !is_new_key) {
                 Some(own) => own,
-                None => create_key_copy(self, seal, &present, &key).await?,
+                None => create_key_copy(self, seal, present, people, &key).await?,
             });
         }
         // The first copy gives the seal its type.
         new.copies.sort_by_key(|copy| copy.kind == SHAMIR);
         // Without recovery keys, the seal key takes their place.
         let recovery =
-            if present.threshold == 0 { RecoveryConfig::none(&key) } else { RecoveryConfig::from_config(&present) };
+            if present.threshold == 0 { RecoveryConfig::none(&key) } else { RecoveryConfig::from_config(present) };
         let warning = match request {
             SealRequest::Forced => None,
             _ => ask_members(self, &new.config(recovery), is_migration).await?,
@@ -109,16 +147,7 @@ impl Node {
             return Err(Error::invalid(format!("{absent}. {DELETES}")));
         }
         new.copies.extend(disabled.into_iter().filter(|_| !is_new_key));
-        // A success would confirm an edit that no node has read.
-        if new.config(recovery) == present && !is_migration {
-            return Err(Error::Invalid([NO_CHANGE.to_string()].into_iter().chain(warning).collect()));
-        }
-        let names: Vec<&str> = new.copies.iter().map(|copy| copy.name.as_str()).collect();
-        let what = format!("an operator has changed the seal; these seals can unseal: {}", names.join(", "));
-        let challenge = is_new_key.then(|| key.challenge_key());
-        let keys = NewKeys { root: next_root.as_ref(), challenge: challenge.as_ref(), shares: None };
-        commit_seal(self, term, &present, &new.config(recovery), keys, &what).await?;
-        Ok(warning)
+        Ok(PreparedSeal { config: new.config(recovery), challenge: is_new_key.then(|| key.challenge_key()), warning })
     }
 }
 
@@ -170,7 +199,6 @@ pub(super) async fn migrate(node: &Node, term: u64, key: &SealKey) -> Result<()>
 }
 
 async fn root_key(node: &Node) -> Result<RootKey> {
-    let stored = node.state.read_plain::<plain::RootKey>(Kind::RootKey).await?;
-    let stored = stored.ok_or_else(|| Error::Internal("the root key's record is missing".into()))?;
+    let stored = node.stored_root_key().await?;
     Ok(RootKey::unwrap_under(&node.require_unsealed().await?.keyring, &stored)?)
 }

@@ -6,9 +6,9 @@ use super::checks::SealCheck;
 use super::fetch_key::unwrap_with_any_kms;
 use super::members::ask_members;
 use crate::Node;
-use crate::seal::SealKey;
 use crate::seal::auto::{AutoSeal, RecoveryConfig, SealKeyCopy};
 use crate::seal::kms::{KmsError, RetryClass};
+use crate::seal::{SealKey, SharesKey};
 use crate::unseal::new_keys::NewKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
@@ -33,7 +33,7 @@ pub(super) async fn rewrap_rotated_keys(
     let key = unwrap_with_any_kms(node, &auto).await.map_err(to_error)?;
     for seal in &rotated {
         if let Some(own) = auto.copies.iter().position(|copy| seal.has_encrypted(copy)) {
-            auto.copies[own] = create_key_copy(node, seal, present, &key).await?;
+            auto.copies[own] = create_key_copy(node, seal, present, None, &key).await?;
         }
     }
     let config = auto.config(RecoveryConfig::from_config(present));
@@ -46,11 +46,12 @@ pub(super) async fn rewrap_rotated_keys(
     commit_seal(node, term, present, &config, NewKeys::default(), "the seal key was encrypted again").await
 }
 
-/// The caller has checked the seal.
+/// The caller has checked the seal. `people` replaces the stored key of the shares.
 pub(super) async fn create_key_copy(
     node: &Node,
     seal: &Seal,
     config: &SealConfig,
+    people: Option<&SharesKey>,
     key: &SealKey,
 ) -> Result<SealKeyCopy> {
     if seal.kms.is_some() {
@@ -59,8 +60,9 @@ pub(super) async fn create_key_copy(
     }
     let missing =
         || Error::invalid("the seal \"shamir\" needs new recovery keys (operator rotate-keys -target=recovery)");
-    let people = node.stored_shares_key(config).await?.ok_or_else(missing)?;
-    Ok(SealKeyCopy::by_shares(key, &people, &node.runtime.entropy))
+    let stored = node.stored_shares_key(config).await?;
+    let people = people.or(stored.as_ref()).ok_or_else(missing)?;
+    Ok(SealKeyCopy::by_shares(key, people, node.raft.cluster_version(), &node.runtime.entropy))
 }
 
 pub(super) fn cluster_id(node: &Node) -> String {

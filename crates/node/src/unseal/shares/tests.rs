@@ -310,3 +310,24 @@ async fn a_migration_deletes_the_disabled_seal_and_its_keys() {
     let copies = AutoSeal::from_config(&config_of(&node).await).unwrap().unwrap().copies;
     assert_eq!(copies.iter().map(|copy| copy.name.as_str()).collect::<Vec<_>>(), ["second"]);
 }
+
+#[tokio::test]
+async fn new_shares_beside_a_kms_replace_all_keys() {
+    let (node, old) = start_active_with_kms().await;
+    node.set_seals(vec![(1, seal("first", Arc::default())), (2, shares_as_seal())]);
+    let (term, entropy) = (node.active_term().unwrap(), &node.runtime.entropy);
+    node.change_seal(term, SealRequest::Checked).await.unwrap();
+    let config = config_of(&node).await;
+    let old_seal_key = AutoSeal::from_config(&config).unwrap().unwrap().open_by_shares(&old).unwrap();
+    let params = crate::seal::ShareParams { shares: 1, threshold: 1 };
+    let made = crate::seal::rekey(&old, &config, node.next_root_key(), params, entropy).unwrap();
+    let new = SealReplacement { seal: made.seal, replaces: config.check_key, backup: None };
+    assert_replaces_all_keys(&node, async { node.replace_shares(term, &new).await.unwrap() }).await;
+
+    let (config, mut shares) = (config_of(&node).await, UnsealProgress::new());
+    shares.add(&hex::encode(made.shares[0].danger_expose()), entropy).unwrap();
+    let auto = AutoSeal::from_config(&config).unwrap().unwrap();
+    let key = auto.open_by_shares(&shares.combine(&config).unwrap().unwrap()).unwrap();
+    assert_eq!(unwrap_with_any_kms(&node, &auto).await.unwrap().check_key(), key.check_key());
+    assert!(key.unwrap_root(&config).is_ok() && old_seal_key.unwrap_root(&config).is_err());
+}
