@@ -253,6 +253,35 @@ async fn one_of_two_twins_is_restricted_only_after_a_decision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_twin_is_not_restricted_alone_by_an_edited_policy_a_merge_or_a_moved_alias() {
+    let node = LocalNode::start().await;
+    let accessor = enable(&node, "jwt").await;
+    let create = async |name: &str| {
+        node.write("identity/entity-alias", json!({ "name": name, "mount_accessor": accessor })).await
+    };
+    let deny = |path: &str| json!({ "policy": format!(r#"path "{path}" {{ capabilities = ["deny"] }}"#) });
+    // The first twins are older than their index, and the second ones younger.
+    for (name, twin) in [("ann", "Ann"), ("bob", "BOB")] {
+        let (alias, other) = (create(name).await, create(twin).await);
+        let (id, policy) = (&alias["canonical_id"], format!("sys/policies/acl/{name}"));
+        node.write("identity/entity", json!({ "id": id, "policies": name })).await;
+        node.write(&policy, json!({ "policy": r#"path "kv/*" { capabilities = ["read"] }"# })).await;
+        node.write("sys/policies/acl/guard", deny(name)).await;
+        let barred = node.write("identity/entity", json!({ "policies": "guard" })).await["id"].take();
+        for (path, body) in [
+            (&*policy, deny("kv/boss")),
+            ("identity/entity/merge", json!({ "to_entity_id": barred, "from_entity_ids": [id] })),
+            ("identity/entity-alias", json!({ "id": alias["id"], "canonical_id": barred })),
+        ] {
+            let said = refusal(&node, Update, path, body).await;
+            assert!(said.contains("differs only in case"), "{name}, {path}: {said}");
+        }
+        node.write("identity/entity", json!({ "id": other["canonical_id"], "policies": name })).await;
+        node.write(&policy, deny("kv/boss")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_change_waits_until_its_deny_has_a_counterpart() {
     let node = LocalNode::start().await;
     node.write("sys/mounts/a", json!({ "type": "kv" })).await;

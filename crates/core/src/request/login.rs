@@ -129,7 +129,7 @@ impl Core {
     }
 
     /// Returns the reason why an alias must not be created because of its twins. They may be the same person, who would
-    /// escape the restrictions of their entity.
+    /// escape the restrictions of their entity. Without a reason, it notes the twins in the transaction.
     pub(crate) async fn twin_conflict(
         &self,
         unsealed: &UnsealedKeys,
@@ -145,6 +145,9 @@ impl Core {
             )));
         };
         owners.retain(|owner| !matches!(creator, AliasCreator::Operator { renamed } if owner.id == renamed));
+        if !owners.is_empty() {
+            twins::add_set(txn, accessor, name);
+        }
         let is_escaped = |restriction: &Restriction| match (restriction, creator) {
             (Restriction::Policy { name, .. }, AliasCreator::Login(login)) => {
                 !login.policies.contains(name) && !login.token.policies.contains(name)

@@ -2,7 +2,8 @@
 //! that was moved from there ignores case unless an alias matches exactly. A new mount does so for groups.
 //!
 //! The index has one key for each alias: `~`, a hash of the accessor, a hash of the name in lower case, and the id of the
-//! owner. Releases before 0.3.0 did not maintain it, so readers check each entry against its owner.
+//! owner. Releases before 0.3.0 did not maintain it, so readers check each entry against its owner. A second index has one
+//! key for each name that has ever had twins among entities.
 
 use bytes::Bytes;
 
@@ -21,6 +22,12 @@ const REPORT_PAGE: usize = 1000;
 
 /// Under `Kind::EntityAlias`: the key at which [`index_old_aliases`] continues; empty when it has finished.
 const CURSOR: &[u8] = b"!twin-cursor";
+
+/// Under `Kind::EntityAlias`: prefix of the second index. As a key, it says that the index has the twins of earlier releases.
+const SETS: &[u8] = b"!twin-sets/";
+
+/// The cluster version from which each active node maintains the second index.
+const SETS_VERSION: u32 = 8;
 
 /// Decides whether a name without an exact alias finds a twin. The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,38 +112,79 @@ pub async fn owners_of_twins(
     accessor: &str,
 ) -> Result<Vec<Vec<String>>, BarrierError> {
     let Some(prefix) = mount_prefix(txn, kind, accessor) else { return Ok(Vec::new()) };
-    let (mut from, end) = (prefix.to_vec(), schema::prefix_end(&prefix));
-    let name_of = |(key, id): &(Bytes, Bytes)| key.slice(..key.len().saturating_sub(id.len()));
     let mut sets = Vec::new();
-    loop {
-        let page = txn.scan_untracked(&from, &end, REPORT_PAGE).await?;
-        let mut runs: Vec<&[(Bytes, Bytes)]> = page.chunk_by(|one, other| name_of(one) == name_of(other)).collect();
-        // The last set of a full page may continue, so the next page begins with it.
-        if page.len() == REPORT_PAGE && runs.len() > 1 {
-            runs.pop();
+    for set in find_sets(txn, &prefix).await? {
+        let mut owners = Vec::new();
+        for (key, id) in txn.scan_untracked(&set, &schema::prefix_end(&set), REPORT_PAGE).await? {
+            let id = String::from_utf8_lossy(&id).into_owned();
+            let record = if kind == Kind::EntityAlias { store::entity_key(&id) } else { store::group_key(&id) };
+            let Some(stored) = txn.get(&record).await? else { continue };
+            let (_, _, aliases) = decode_owner(&record, &stored)?;
+            if aliases.iter().any(|alias| index_key(txn, kind, alias, &id).as_ref() == Some(&key)) {
+                owners.push(id);
+            }
         }
-        let Some(last) = runs.last() else { return Ok(sets) };
-        from = schema::prefix_end(&name_of(&last[0]));
-        runs.retain(|run| run.len() > 1);
-        for run in runs {
-            let mut owners = Vec::new();
-            for (key, id) in run {
-                let id = String::from_utf8_lossy(id).into_owned();
-                let record = if kind == Kind::EntityAlias { store::entity_key(&id) } else { store::group_key(&id) };
-                let Some(stored) = txn.get(&record).await? else { continue };
-                let (_, _, aliases) = decode_owner(&record, &stored)?;
-                if aliases.iter().any(|alias| index_key(txn, kind, alias, &id).as_ref() == Some(key)) {
-                    owners.push(id);
-                }
-            }
-            if owners.len() > 1 {
-                sets.push(owners);
-            }
-            if sets.len() == REPORT_PAGE {
-                return Ok(sets);
-            }
+        sets.extend((owners.len() > 1).then_some(owners));
+        if sets.len() == REPORT_PAGE {
+            break;
         }
     }
+    Ok(sets)
+}
+
+/// Returns each [`name_prefix`] below `prefix` that has several entries.
+async fn find_sets(txn: &mut BarrierTxn, prefix: &[u8]) -> Result<Vec<Bytes>, BarrierError> {
+    let (mut from, end, mut sets) = (prefix.to_vec(), schema::prefix_end(prefix), Vec::new());
+    let mut previous = None;
+    loop {
+        let page = txn.scan_untracked(&from, &end, REPORT_PAGE).await?;
+        for (key, id) in &page {
+            let name = key.slice(..key.len().saturating_sub(id.len()));
+            if previous.replace(name.clone()).as_ref() == Some(&name) && sets.last() != Some(&name) {
+                sets.push(name);
+            }
+        }
+        let Some((last, _)) = page.get(REPORT_PAGE - 1) else { return Ok(sets) };
+        from = schema::key_after(last);
+    }
+}
+
+/// Notes that entities have twins with this name.
+pub fn add_set(txn: &mut BarrierTxn, accessor: &str, name: &str) {
+    if let Some(set) = name_prefix(txn, Kind::EntityAlias, accessor, name) {
+        txn.put(set_key(&set), b"");
+    }
+}
+
+/// Returns the arguments for [`entities_in_set`] of all twins in the namespace. Only the first call reads all aliases.
+pub async fn sets(txn: &mut BarrierTxn, cluster_version: u32) -> Result<Vec<Bytes>, BarrierError> {
+    let (all, first) = (schema::key(Kind::EntityAlias, SETS), schema::key(Kind::EntityAlias, b"~"));
+    let keys = txn.scan_keys(&all, &schema::prefix_end(&all), REPORT_PAGE as u32).await?;
+    if keys.first() == Some(&all) && keys.len() < REPORT_PAGE {
+        return Ok(keys[1..].iter().map(|key| [&first[..], &key[all.len()..]].concat().into()).collect());
+    }
+    let found = find_sets(txn, &first).await?;
+    if cluster_version >= SETS_VERSION && keys.len() + found.len() < REPORT_PAGE {
+        found.iter().map(|set| set_key(set)).chain([all]).for_each(|key| txn.put(key, b""));
+    }
+    Ok(found)
+}
+
+/// Returns the entities of a set, each with the accessor of the mount at which it is a twin.
+pub async fn entities_in_set(txn: &mut BarrierTxn, set: &[u8]) -> Result<Vec<(Entity, String)>, BarrierError> {
+    let mut owners = Vec::new();
+    for (key, _, id) in txn.scan(set, &schema::prefix_end(set), TWINS_MAX as u32).await? {
+        let Some(owner) = store::entity(txn, &String::from_utf8_lossy(&id)).await? else { continue };
+        let is_indexed = |alias: &&Alias| index_key(txn, Kind::EntityAlias, alias, &owner.id).as_ref() == Some(&key);
+        let accessor = owner.aliases.iter().find(is_indexed).map(|alias| alias.mount_accessor.clone());
+        owners.extend(accessor.map(|accessor| (owner, accessor)));
+    }
+    Ok(owners)
+}
+
+/// `set` begins with its kind and `~`.
+fn set_key(set: &[u8]) -> Bytes {
+    schema::key(Kind::EntityAlias, &[SETS, &set[2..]].concat())
 }
 
 /// Adds the aliases of a page of entities or groups to the index, and logs the twins among them. Returns whether there
@@ -160,6 +208,9 @@ pub async fn index_old_aliases(txn: &mut BarrierTxn, page: usize) -> Result<bool
             txn.put(key.clone(), owner.as_bytes());
             let owners = txn.list(&key[..key.len() - owner.len()], "", 2).await?;
             if owners.len() > 1 {
+                if kind == Kind::EntityAlias {
+                    add_set(txn, &alias.mount_accessor, &alias.name);
+                }
                 tracing::warn!(
                     mount_accessor = alias.mount_accessor.as_str(),
                     ?owners,

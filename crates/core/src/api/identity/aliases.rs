@@ -111,6 +111,7 @@ pub(super) async fn write_alias(core: &Core, context: &mut EndpointContext<'_>) 
     changed.aliases.push(alias.clone());
     // If the alias moves to another entity, the same commit removes it from the old one.
     if let Some(before) = before.as_ref().filter(|before| before.id != changed.id) {
+        Box::pin(super::twins::check_entity(core, context, before, &changed)).await?;
         let mut without = before.clone();
         without.aliases.retain(|own| own.id != alias.id);
         store::change_entity(context.txn, Some(before), Some(&without));

@@ -236,6 +236,9 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
     merged.temporary.sort_by_key(|it| (it.group.clone(), std::cmp::Reverse(it.expires)));
     merged.temporary.dedup_by(|later, first| later.group == first.group);
     merged.updated = context.now;
+    for owner in sources.iter().chain([&old]) {
+        Box::pin(super::twins::check_entity(core, context, owner, &merged)).await?;
+    }
     store::change_entity(context.txn, Some(&old), Some(&merged));
     let kept_policies = core.access.entities.policies_in_txn(context.txn, &merged).await?;
     let lost_policies =

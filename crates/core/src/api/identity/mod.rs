@@ -9,7 +9,7 @@ pub mod oidc;
 pub(super) mod records;
 mod routes;
 mod temporary;
-mod twins;
+pub(super) mod twins;
 mod upper_members;
 
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! Refuses a new restriction of an entity that its twin would escape, until an operator has said that twins are different people.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
@@ -8,7 +8,9 @@ use crate::api::identity::{members, temporary};
 use crate::request::restrictions::Restriction;
 use crate::request::second_factor::Enforcement;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::policy::Policy;
 use holdfast_backend::policy::name::normalize_list;
+use holdfast_backend::policy::parse::is_restricting;
 use holdfast_node::identity::alias::can_have_twins;
 use holdfast_node::identity::{Alias, Entity, Group, store, twins};
 use holdfast_node::mounts::table::MountClass;
@@ -23,13 +25,17 @@ type Ids = BTreeSet<String>;
 /// The other entity, and the accessor of the mount at which it is a twin.
 type Twin = (Entity, String);
 
+/// Checks the aliases that `old` has had, and that `new` has now. `new` may be another entity, after a merge or a move.
 pub(super) async fn check_entity(
     core: &Core,
     context: &mut EndpointContext<'_>,
     old: &Entity,
     new: &Entity,
 ) -> Result<()> {
-    let (unsealed, found) = (context.unsealed, find_twins(context.txn, new, &Ids::new()).await?);
+    let kept = new.aliases.iter().filter(|alias| old.aliases.iter().any(|own| own.id == alias.id));
+    let owner = Entity { id: old.id.clone(), aliases: kept.cloned().collect(), ..Entity::default() };
+    let except = new.merged.iter().chain([&new.id]).cloned().collect();
+    let (unsealed, found) = (context.unsealed, find_twins(context.txn, &owner, &except).await?);
     if found.is_empty() {
         return Ok(());
     }
@@ -37,6 +43,36 @@ pub(super) async fn check_entity(
     let mut added = core.entity_restrictions(unsealed, context.txn, new).await?;
     added.retain(|restriction| !before.contains(restriction));
     check_restricted(core, unsealed, context.txn, &found, &added).await
+}
+
+/// Checks the next version of a policy: if it has a new restriction, twins must all have the policy, or all lack it.
+pub(crate) async fn check_policy(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    txn: &mut BarrierTxn,
+    old: Option<&Policy>,
+    (name, new): (&str, &Policy),
+) -> Result<()> {
+    let kept = BTreeMap::from_iter(old.iter().flat_map(|old| &old.rules).map(|rule| (&rule.path, rule)));
+    if new.rules.iter().all(|rule| !is_restricting(rule) || kept.get(&rule.path) == Some(&rule)) {
+        return Ok(());
+    }
+    for (index, set) in twins::sets(txn, core.raft.cluster_version()).await?.into_iter().enumerate() {
+        let mut untracked = (index >= TRACKED_MAX).then(|| core.state.begin_in(unsealed, txn.namespace()));
+        let (txn, mut is_held, mut escaping) = (untracked.as_mut().unwrap_or(&mut *txn), false, None);
+        for twin in twins::entities_in_set(txn, &set).await? {
+            match core.access.entities.policies_in_txn(txn, &twin.0).await?.iter().any(|own| own == name) {
+                true => is_held = true,
+                false => escaping = Some(twin),
+            }
+        }
+        if let Some(twin) = escaping.filter(|_| is_held)
+            && !twins::are_different_people(txn, &twin.1).await?
+        {
+            return Err(escape_error(&twin));
+        }
+    }
+    Ok(())
 }
 
 /// Checks the policies of `group`, and the members in the request. Call this before the transaction changes either.
@@ -171,16 +207,19 @@ async fn check_restricted(
     found: &[Twin],
     added: &[Restriction],
 ) -> Result<()> {
-    for (other, mount_accessor) in found {
-        let kept = core.entity_restrictions(unsealed, txn, other).await?;
+    for twin in found {
+        let kept = core.entity_restrictions(unsealed, txn, &twin.0).await?;
         if added.iter().any(|restriction| !kept.contains(restriction)) {
-            return Err(Error::invalid(format!(
-                "an alias of the entity {} differs only in case, and would escape this restriction: merge the entities, or \
-                 confirm two people by writing mount_accessor={mount_accessor} ignore_case=false to \
-                 identity/entity-alias/matching",
-                other.id
-            )));
+            return Err(escape_error(twin));
         }
     }
     Ok(())
+}
+
+fn escape_error((other, mount_accessor): &Twin) -> Error {
+    Error::invalid(format!(
+        "an alias of the entity {} differs only in case, and would escape this restriction: merge the entities, or confirm \
+         two people by writing mount_accessor={mount_accessor} ignore_case=false to identity/entity-alias/matching",
+        other.id
+    ))
 }

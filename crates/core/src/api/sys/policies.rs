@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, Recovery, delete, list, patch, read, serve, update};
+use crate::api::identity::twins;
 use crate::api::visibility::allows_request;
 use holdfast_backend::fields;
 use holdfast_backend::logical::list_page::ListPage;
@@ -250,7 +251,8 @@ pub(crate) async fn recover_policy(
 ) -> Result<()> {
     let name = policy::name::check_writable(name).map_err(|error| Error::invalid(error.to_string()))?;
     let now = core.access.time.for_access();
-    let old = policy_in_snapshot(snapshot, &policy::name::normalize(source), now).await?.stored;
+    let PolicyRecord { stored: old, parsed, .. } =
+        policy_in_snapshot(snapshot, &policy::name::normalize(source), now).await?;
     let found = core.access.policy_record(unsealed, txn.namespace(), &name).await?;
     let mut new = StoredPolicy { name, modified: now, ..old };
     if let Some(present) = unexpired_policy(found.as_ref(), now) {
@@ -260,6 +262,7 @@ pub(crate) async fn recover_policy(
             return Ok(());
         }
     }
+    check_twins(core, unsealed, txn, found.as_ref(), (&new, &parsed)).await?;
     store_policy(core, txn, (&Request::internal(""), author), new, found.as_ref()).await
 }
 
@@ -290,7 +293,7 @@ async fn write_policy_text(core: &Core, context: &mut EndpointContext<'_>, rules
         return Err(Error::invalid("check-and-set parameter required for this call"));
     }
     check_cas(cas, present)?;
-    let mut new = with_text(txn, new, text)?;
+    let mut new = with_text(core, unsealed, txn, found.as_ref(), new, text).await?;
     // Vault's tools do not know these settings, so their writes must not reset them.
     new.wildcards_in_templates = present.is_some_and(|present| present.wildcards_in_templates);
     new.slashes_in_templates = match present {
@@ -317,7 +320,7 @@ async fn patch_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<
     check_cas(request.integer("cas")?, Some(present))?;
     match request.text("policy")? {
         Some(text) if text.is_empty() => return Err(Error::invalid(NO_TEXT)),
-        Some(text) => patched = with_text(txn, patched, decode_base64(text))?,
+        Some(text) => patched = with_text(core, unsealed, txn, found.as_ref(), patched, decode_base64(text)).await?,
         None => {}
     }
     let response = Response { warnings: scan_warning(&patched), ..Response::default() };
@@ -326,12 +329,31 @@ async fn patch_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<
 }
 
 /// Checks a text and gives it to the policy.
-fn with_text(txn: &mut BarrierTxn, policy: StoredPolicy, text: String) -> Result<StoredPolicy> {
+async fn with_text(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    txn: &mut BarrierTxn,
+    found: Option<&VersionedRecord<PolicyRecord>>,
+    policy: StoredPolicy,
+    text: String,
+) -> Result<StoredPolicy> {
     let parsed = Policy::parse(&policy.name, &text).map_err(|error| Error::invalid(error.to_string()))?;
+    check_twins(core, unsealed, txn, found, (&policy, &parsed)).await?;
     if parsed.has_control_groups() {
         txn.raw_txn().require_cluster_version(policy::control_group::CLUSTER_VERSION);
     }
     Ok(StoredPolicy { text, has_list_words: parsed.grants_scan() || parsed.has_list_keys(), ..policy })
+}
+
+async fn check_twins(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    txn: &mut BarrierTxn,
+    found: Option<&VersionedRecord<PolicyRecord>>,
+    (new, parsed): (&StoredPolicy, &Policy),
+) -> Result<()> {
+    let old = found.filter(|found| !found.record.stored.is_expired(new.modified)).map(|found| &*found.record.parsed);
+    Box::pin(twins::check_policy(core, unsealed, txn, old, (&new.name, parsed))).await
 }
 
 /// Returns a warning if the policy has a `scan` without an effect.
