@@ -280,22 +280,26 @@ class Openldap(Directory):
 
     def check_copied_directory(self, harness: Harness) -> None:
         mount = harness.mount()
-        lease, port = mount.lease(), self.port + 1
+        self.add_set(mount, 2)
+        leases, returned, port = [mount.lease(), check_out(mount)], check_out(mount).account, self.port + 1
         (self.folder / "copy").mkdir()
         (self.folder / "copy.conf").write_text(SLAPD_CONFIG.replace("directory .", "directory copy"))
         entries = subprocess.run(["/usr/sbin/slapcat", "-f", "slapd.conf"], cwd=self.folder, check=True, capture_output=True).stdout
         subprocess.run(["/usr/sbin/slapadd", "-f", "copy.conf"], cwd=self.folder, check=True, input=entries)
         self.spawn(["/usr/sbin/slapd", "-f", "copy.conf", "-h", f"ldap://127.0.0.1:{port}", "-d", "none"])
 
-        def is_at_copy() -> bool:
+        def is_at_copy(account: Account) -> bool:
             with suppress(LDAPCommunicationError, LDAPInvalidCredentialsResult):
-                return LdapSession(port, entry_of(lease.account.username), lease.account.password).works()
+                return LdapSession(port, entry_of(account.username), account.password).works()
             return False
 
-        wait_for("the copy", is_at_copy)
+        wait_for("the copy", lambda: is_at_copy(returned))
         mount.call("POST", "config", self.address_fields(port))
-        mount.revoke(lease)
-        assert not harness.accepts(lease.account) and not is_at_copy()
+        mount.call("POST", "library/team/set/check-in", {"service_account_names": returned.username})
+        for lease in leases:
+            mount.revoke(lease)
+        for account in [returned, *(lease.account for lease in leases)]:
+            assert not harness.accepts(account) and not is_at_copy(account), account.username
 
     def check_entry_with_a_child(self, harness: Harness) -> None:
         mount = harness.mount()

@@ -7,10 +7,14 @@ import (
 )
 
 // testDatabase passes each change to the test, which keeps the users.
-type testDatabase struct{ login fields }
+type testDatabase struct {
+	login   fields
+	cluster any
+}
 
 func (d *testDatabase) Initialize(_ context.Context, request database.InitializeRequest) (database.InitializeResponse, error) {
 	d.login = fields{"username": request.Config["username"], "password": request.Config["password"]}
+	d.cluster = request.Config["cluster"]
 	request.Config["region"] = "chosen by the plugin"
 	if request.VerifyConnection {
 		return database.InitializeResponse{Config: request.Config}, report("log-in", d.login)
@@ -34,7 +38,8 @@ func (d *testDatabase) UpdateUser(_ context.Context, request database.UpdateUser
 }
 
 func (d *testDatabase) DeleteUser(_ context.Context, request database.DeleteUserRequest) (database.DeleteUserResponse, error) {
-	return database.DeleteUserResponse{}, report("delete-user", fields{"username": request.Username, "statements": request.Statements.Commands})
+	details := fields{"username": request.Username, "statements": request.Statements.Commands, "cluster": d.cluster}
+	return database.DeleteUserResponse{}, report("delete-user", details)
 }
 
 func (d *testDatabase) Type() (string, error) { return "test", nil }

@@ -177,6 +177,24 @@ def check_database_settings(world: World) -> None:
     assert server.send("POST", "database/rotate-root/keyed", {}).status == 400 and server.witness.passwords == {"admin": "first"}
 
 
+def check_moved_connection(world: World) -> None:
+    server = world.holdfast()
+    server.cluster.initialize()
+    server.mount_own()
+
+    def revoke(lease: str) -> list[str]:
+        server.witness.events.clear()
+        server.write("sys/leases/revoke", lease_id=lease, sync=True)
+        return [details["cluster"] for event, details in server.witness.events if event == "delete-user"]
+
+    first, second = (server.read("database/creds/app")["lease_id"] for _ in range(2))
+    server.write("database/config/main", max_open_connections=9)
+    assert revoke(first) == ["a"]
+    server.write("database/config/main", cluster="b")
+    later = server.read("database/creds/app")["lease_id"]
+    assert (revoke(second), revoke(later)) == (["b", "a"], ["b"])
+
+
 def check_registration_of_a_connection(world: World) -> None:
     server = world.holdfast()
     server.cluster.initialize()

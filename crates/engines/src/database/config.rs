@@ -504,15 +504,20 @@ async fn keep_former_servers(call: &mut Call<'_>, name: &str, new: &mut Connecti
     };
     (new.first_servers, new.moves) = (former.connection.first_servers.clone(), former.connection.moves);
     let servers = former.connection.servers();
-    if new.reaches(&servers) {
+    let is_plugin = former.connection.plugin_version.is_some();
+    let stays = if is_plugin { plugin::is_same_place(&former.connection, new) } else { new.reaches(&servers) };
+    if stays {
         return Ok(());
     }
     if new.first_servers.is_empty() {
         new.first_servers = servers;
     }
     former.name = former_name(name, new.moves);
-    // An idle session would keep an operator from dropping the former database.
-    former.connection.other.insert("max_idle_connections".into(), json!(-1));
+    former.connection.is_unverified = false;
+    if !is_plugin {
+        // An idle session would keep an operator from dropping the former database.
+        former.connection.other.insert("max_idle_connections".into(), json!(-1));
+    }
     deleted_settings::keep(call, &connection_key(&former.name), &former);
     new.moves += 1;
     Ok(())

@@ -117,7 +117,21 @@ impl LeasedUser {
             Err(Error::Invalid(_)) => return Ok(false),
             found => found?,
         };
-        if sessions::is_in_service(outside.runtime, outside.kept, &former).await {
+        let is_in_service = sessions::is_in_service(outside, &former).await;
+        if former.connection.plugin_version.is_some() {
+            // Both settings may lead to one server, and a plugin does not tell a missing user from a refusal.
+            let is_removed = is_in_service && self.remove(outside, &former.connection, false).await.is_ok();
+            outside.kept.forget(&former.name);
+            if !is_removed {
+                tracing::warn!(
+                    database = self.database,
+                    user = self.username,
+                    "the former settings of a connection have not removed a user: if they name another server, remove it there"
+                );
+            }
+            return Ok(is_removed);
+        }
+        if is_in_service {
             match self.is_missing(outside, &former.connection, true).await {
                 // A replica gets the removal from its primary.
                 Err(DatabaseError::ReadOnly(_)) => {}

@@ -60,6 +60,16 @@ pub(super) fn shown_details(connection: &Connection) -> Map<String, Value> {
     details
 }
 
+/// Returns whether two connections surely lead to the same users. Only the plugin knows which settings are addresses.
+pub(super) fn is_same_place(one: &Connection, other: &Connection) -> bool {
+    let place = |connection: &Connection| {
+        let mut settings = connection.other.clone();
+        settings.retain(|name, _| !name.starts_with("max_") && !name.starts_with("username"));
+        settings
+    };
+    one.kind == other.kind && place(one) == place(other)
+}
+
 fn as_url<'a>(name: &str, value: &'a Value) -> Option<&'a str> {
     value.as_str().filter(|_| name.ends_with("url"))
 }
@@ -130,7 +140,10 @@ pub(super) async fn open(
 type OpenProcess = (Connection, String, Arc<dyn PluginDatabase>);
 
 /// The other passwords that the database may have are tried too, so their logins are verified.
-async fn find_process(outside: &mut ExternalContext<'_>, login: ConnectionLogin) -> Result<Arc<dyn PluginDatabase>> {
+pub(super) async fn find_process(
+    outside: &mut ExternalContext<'_>,
+    login: ConnectionLogin,
+) -> Result<Arc<dyn PluginDatabase>> {
     let ConnectionLogin { name, connection, root } = login;
     let shared = outside.kept.get_or_default::<TaskLock<Option<OpenProcess>>>(&name);
     let mut known = shared.lock().await;
@@ -213,6 +226,7 @@ impl NewUser {
             statements: &role.creation,
             rollback: &role.rollback,
         };
+        let moves = config::load_for_revocation(outside.data, &role.database).await?.connection.moves;
         let username = send(outside, &role.database, change)
             .await
             .map_err(|failure| super::creds::redact_error(failure, password))?;
@@ -224,7 +238,7 @@ impl NewUser {
         recent.push_front((self.id.clone(), username.clone()));
         let data = json!({ "username": username, "password": password }).as_object().cloned();
         let lease = NewLease {
-            secret: json!(self.leased_user(username)),
+            secret: json!(LeasedUser { moves, ..self.leased_user(username) }),
             ttl: self.ttl,
             max_ttl: role.max_ttl,
             renewable: true,

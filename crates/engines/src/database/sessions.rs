@@ -9,7 +9,7 @@ use super::config::{self, Connection, ConnectionLogin};
 use super::shared_step::SharedStep;
 use super::{mongodb, mysql, mysql_users, postgres, redis};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::{ExternalContext, MountCache, MountTxn};
+use holdfast_backend::{ExternalContext, MountTxn};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::delay::{DelayPoint, delay, hold_point};
 use holdfast_base::runtime::failpoint::plant;
@@ -397,13 +397,17 @@ pub(super) async fn run_scan(
 
 /// Returns whether the former servers of a connection still accept its login. After a failure, they are not tried for ten
 /// times as long as that took, so that a silent host does not delay the mount's other leases.
-pub(super) async fn is_in_service(runtime: &Runtime, kept: &MountCache, opening: &ConnectionLogin) -> bool {
+pub(super) async fn is_in_service(outside: &mut ExternalContext<'_>, opening: &ConnectionLogin) -> bool {
+    let (runtime, kept) = (outside.runtime, outside.kept);
     let (rest, began) =
         (kept.get_or_default::<Mutex<Duration>>(&format!("{}/rest", opening.name)), runtime.clock.boot());
     if began < *rest.lock() {
         return false;
     }
-    let is_open = open_session(runtime, opening).await.is_ok();
+    let is_open = match opening.connection.plugin_version {
+        Some(_) => super::plugin::find_process(outside, opening.clone()).await.is_ok(),
+        None => open_session(runtime, opening).await.is_ok(),
+    };
     if !is_open {
         *rest.lock() = began + 10 * runtime.clock.boot().saturating_sub(began);
     }

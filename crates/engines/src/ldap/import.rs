@@ -73,7 +73,13 @@ impl Importer for LdapEngine {
                 LoanId { account: own.text("service_account_name")?, id: loan_id(&lease.data.text("password")?) };
             let set = own.text("set_name")?;
             let max_ttl = max_ttl(format!("{SETS}{set}"))?;
-            return Ok(json!(LeaseSecret::Loan(LeasedLoan { loan, set, issued: import.now, max_ttl })));
+            return Ok(json!(LeaseSecret::Loan(LeasedLoan {
+                loan,
+                set,
+                issued: import.now,
+                max_ttl,
+                url: String::new()
+            })));
         }
         let to_text = |value: Value| value.as_str().map_or_else(|| value.to_string(), String::from);
         let values = AccountValues(

@@ -43,6 +43,9 @@ pub(super) struct Loan {
     /// The entry whose password the borrower has.
     #[serde(default)]
     dn: Option<String>,
+    /// The setting `url` at the check-out.
+    #[serde(default)]
+    url: String,
     /// Whether the check-out is still under way. Its intent completes or releases the loan, so no check-in sees it.
     #[serde(default)]
     is_pending: bool,
@@ -100,6 +103,7 @@ impl LoanId {
         if !self.is_open(outside.data).await? {
             return Ok(());
         }
+        self.end_at_former(outside).await?;
         let mut directory = Directory::open_for_revocation(outside).await?;
         let dn = self.require_entry(&mut directory, outside.data).await?;
         // The next leader may have lent the account again.
@@ -113,6 +117,26 @@ impl LoanId {
             outside.kept.forget(&key);
         }
         discarded
+    }
+
+    /// Ends the access at the directory that has lent the account, if the settings name another one now. This comes first, so
+    /// that the present directory has the last word if the two replicate.
+    async fn end_at_former(&self, outside: &mut ExternalContext<'_>) -> Result<()> {
+        let Some(Loan { dn: Some(dn), url, .. }) = load(outside.data, &self.account).await? else { return Ok(()) };
+        let Some(mut former) = Directory::open_former(outside, &url).await? else { return Ok(()) };
+        outside.data.confirm_reads().await?;
+        match former.discard_password(outside, &dn).await {
+            Err(error @ Error::Unknown(_)) => {
+                outside.kept.put(&self.resting_key(), Arc::new(outside.now.plus(limits::OUTSIDE_EFFECT)));
+                return Err(error);
+            }
+            // A replica refuses each change, and gets the new password from the present directory.
+            Err(error) => {
+                tracing::warn!(url, dn, %error, "a former directory has refused to end a loan, going on without it")
+            }
+            Ok(()) => {}
+        }
+        Ok(())
     }
 
     /// Ends the loan together with its lease.
@@ -159,6 +183,9 @@ pub(super) struct LeasedLoan {
     pub set: String,
     pub issued: UnixTime,
     pub max_ttl: Duration,
+    /// As in the loan's record. The settings with this URL stay until the lease ends.
+    #[serde(default)]
+    pub url: String,
 }
 
 impl LeasedLoan {
@@ -227,11 +254,14 @@ impl CheckOut {
         let dn = directory.require_user(&loan.account).await.inspect_err(note_refusal)?;
         directory.set_password(outside.data, &dn, &password).await.inspect_err(note_refusal)?;
         let data = json!({ "service_account_name": loan.account, "password": password }).as_object().cloned();
+        let url = directory.url().to_string();
         let writes = Vec::from_iter(load(outside.data, &loan.account).await?.map(|stored| {
-            build_record_write(storage_key(&loan.account), &Loan { dn: Some(dn), is_pending: false, ..stored })
+            let lent = Loan { dn: Some(dn), url: url.clone(), is_pending: false, ..stored };
+            build_record_write(storage_key(&loan.account), &lent)
         }));
         let (ttl, max_ttl) = (self.ttl, self.lease.max_ttl);
-        let lease = NewLease { secret: json!(LeaseSecret::Loan(self.lease)), ttl, max_ttl, renewable: true };
+        let secret = json!(LeaseSecret::Loan(LeasedLoan { url, ..self.lease }));
+        let lease = NewLease { secret, ttl, max_ttl, renewable: true };
         Ok(ExternalResult { data, lease: Some(lease), writes, ..ExternalResult::default() })
     }
 }
@@ -264,6 +294,7 @@ impl CheckIn {
             if !loan.is_open(outside.data).await? {
                 continue;
             }
+            loan.end_at_former(outside).await?;
             // A missing account may have moved, and still work. So only an operator may give it up.
             let found = match self.is_forced {
                 true => loan.find_entry(&mut directory, outside.data).await?,
@@ -293,7 +324,7 @@ pub(super) async fn load(txn: &mut dyn MountTxn, account: &str) -> Result<Option
 
 /// Makes an account unavailable. `set` is a storage key.
 pub(super) fn open(txn: &mut dyn MountTxn, account: &str, set: &str, id: String, borrower: Borrower) -> LoanId {
-    Loan { id, set: set.into(), borrower, dn: None, is_pending: false }.store(txn, account)
+    Loan { id, set: set.into(), borrower, dn: None, url: String::new(), is_pending: false }.store(txn, account)
 }
 
 /// Returns a deletion for each of these loans that is still open.
@@ -324,8 +355,10 @@ pub(super) async fn check_out(call: Call<'_>, name: &str) -> Result<Effect> {
             }
             call.txn.delete(&resting);
             let (id, key, borrower) = (call.entropy.uuid(), names::storage_key(SETS, name), Borrower::of(&call));
-            let loan = Loan { id, set: key, borrower, dn: None, is_pending: true }.store(call.txn, account);
-            let lease = LeasedLoan { loan, set: name.into(), issued: call.now, max_ttl: set.max_ttl };
+            let loan = Loan { id, set: key, borrower, dn: None, url: String::new(), is_pending: true }
+                .store(call.txn, account);
+            let lease =
+                LeasedLoan { loan, set: name.into(), issued: call.now, max_ttl: set.max_ttl, url: String::new() };
             return Ok(Intent::CheckOut(CheckOut { lease, ttl }).into());
         }
     }

@@ -186,7 +186,12 @@ impl Leases for DirectoryAccounts {
     }
 
     fn uses_deleted_role(&self, secret: &LeaseSecret, key: &str) -> bool {
-        matches!(secret, LeaseSecret::Account(account) if account.role_key() == key || deleted_settings::former_key(&account.url) == key)
+        match secret {
+            LeaseSecret::Account(account) => {
+                account.role_key() == key || deleted_settings::former_key(&account.url) == key
+            }
+            LeaseSecret::Loan(lease) => deleted_settings::former_key(&lease.url) == key,
+        }
     }
 
     async fn ended(&self, secret: LeaseSecret, call: Call<'_>) -> Result<()> {
