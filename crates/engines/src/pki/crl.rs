@@ -27,6 +27,9 @@ use holdfast_base::runtime::{TaskLock, UnixTime};
 /// Maximum size of a stored CRL in bytes: about 1,500 entries. `crl/rotate` stores the CRLs of all issuers together.
 const STORED_BYTES_MAX: usize = 64 * 1024;
 
+/// Number of revocations in a mount up to which reading them takes about as long as a signature.
+const SHORT_ENTRIES: usize = 200;
+
 /// State of an issuer's complete and delta CRL.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -260,6 +263,18 @@ pub(super) async fn load_or_rebuild(
         json::put(call.txn, &path, &lists);
     }
     text.ok_or_else(|| Error::Internal("the CRL was not built".into()))
+}
+
+/// Rebuilds an issuer's complete CRL after a revocation, if that costs little. Every node then serves it without a commit.
+pub(super) async fn rebuild_if_short(call: &mut Call<'_>, authority: &Authority, id: &str) -> Result<()> {
+    if authority.crl.auto_rebuild || call.txn.list(REVOKED, "", SHORT_ENTRIES + 1).await?.len() > SHORT_ENTRIES {
+        return Ok(());
+    }
+    match load_or_rebuild(call, id, CrlKind::Complete, false).await {
+        // The revocation also counts if the issuer is deleted, or cannot sign.
+        Ok(_) | Err(Error::Invalid(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 async fn load_lists(call: &mut Call<'_>, crl_id: &str) -> Result<IssuerCrls> {

@@ -71,15 +71,16 @@ pub(super) async fn read_issuer(mut call: Call<'_>, reference: &str) -> Result<R
 /// Rebuilds the CRLs of all issuers that may sign CRLs.
 pub(super) async fn rotate_crls(mut call: Call<'_>, which: CrlKind) -> Result<Response> {
     let authority = Authority::cached(&mut call).await?;
+    let response = Response::data(json!({ "success": true }));
+    // A client that reads the delta CRL anyway gets a current one.
+    if which == CrlKind::Delta && !authority.crl.enable_delta {
+        return Ok(response.warn("enable_delta in config/crl is off, so certificates have no URL of the delta CRL"));
+    }
     let signs = |issuer: &&Issuer| issuer.allows_usage("crl-signing") && authority.keys.contains_key(&issuer.key);
     for (id, _) in authority.issuers.iter().filter(|(_, issuer)| signs(issuer)) {
         crl::load_or_rebuild(&mut call, id, which, true).await?;
     }
-    let response = Response::data(json!({ "success": true }));
-    Ok(match which == CrlKind::Delta && !authority.crl.enable_delta {
-        true => response.warn("enable_delta in config/crl is off, so certificates have no URL of the delta CRL"),
-        false => response,
-    })
+    Ok(response)
 }
 
 pub(super) async fn read_crl(mut call: Call<'_>, issuer: &str, which: CrlKind) -> Result<Response> {

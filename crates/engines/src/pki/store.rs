@@ -228,7 +228,10 @@ pub(super) async fn revoke(mut call: Call<'_>, with_key: bool) -> Result<Respons
             return Err(Error::invalid("provided private key does not match certificate's public key"));
         }
     }
-    revoke_stored_certificate(call.txn, &authority, &number, stored, call.now).await
+    let issuer = stored.find_issuer_id(&authority)?.to_string();
+    let response = revoke_stored_certificate(call.txn, &authority, &number, stored, call.now).await?;
+    crl::rebuild_if_short(&mut call, &authority, &issuer).await?;
+    Ok(response)
 }
 
 /// The secret of a lease.
