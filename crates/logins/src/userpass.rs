@@ -3,10 +3,10 @@
 mod import;
 
 use std::collections::BTreeMap;
-
 use std::sync::LazyLock;
 
 use argon2::{Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVerifier, Version};
+use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
@@ -24,6 +24,7 @@ use holdfast_backend::{
 };
 use holdfast_base::limits;
 use holdfast_base::runtime::{Entropy, Offload, Pool};
+use holdfast_base::sync::Mutex;
 
 pub struct Userpass;
 
@@ -84,7 +85,7 @@ static ENDPOINTS: &[Endpoint] = &[
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct User {
-    /// In the form `$argon2id$...`, or a bcrypt hash until the user's first login. Empty if a rollback of an earlier
+    /// In the form `$argon2id$...`, or a bcrypt hash until a login has converted it. Empty if a rollback of an earlier
     /// release has removed it.
     password_hash: String,
     token: TokenParams,
@@ -227,17 +228,24 @@ async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     let (fits, password) =
         call.offload.run(Pool::Compute, move || (verify_password(&known, &password), password)).await;
     let error = Error::invalid("invalid username or password");
-    let mut user = match user {
+    let user = match user {
         Some(user) if fits => user,
         Some(_) => return Ok(Effect::Refuse { name, error }),
         None => return Ok(Effect::RefuseUnknown { name, error }),
     };
+    let conversions = call.kept.get_or_default::<Conversions>("conversions");
+    let is_converted = store_conversions(call.txn, &conversions).await?.contains(&name);
     // bcrypt reads only the first bytes, and repeats a short password after a zero byte. So another password than the
     // user's own may fit in these two cases, and must not replace it.
-    if bcrypt_cost(&user.password_hash).is_some() && password.len() < BCRYPT_PASSWORD_BYTES && !password.contains('\0')
-    {
-        user.password_hash = hash_password(call.offload, call.entropy, password).await?;
-        roles::put(call.txn, &name, &user);
+    let is_exact = password.len() < BCRYPT_PASSWORD_BYTES && !password.contains('\0');
+    if bcrypt_cost(&user.password_hash).is_some() && is_exact && !is_converted {
+        let (name, old, salt) = (name.clone(), user.password_hash, call.entropy.bytes());
+        let convert = move || {
+            let new = compute_hash(&password, &salt);
+            conversions.lock().extend(new.map(|new| Conversion { name, old, new }));
+        };
+        // The login does not wait for the job. If no thread is free, a later login starts it.
+        call.offload.run(Pool::Compute, convert).now_or_never();
     }
     let username = || [("username".to_string(), name.clone())].into();
     Ok(Effect::Login(Box::new(Login {
@@ -248,6 +256,27 @@ async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
         token: user.token,
         ..Login::default()
     })))
+}
+
+/// An argon2 hash that is to replace a user's bcrypt hash.
+struct Conversion {
+    name: String,
+    old: String,
+    new: String,
+}
+
+type Conversions = Mutex<Vec<Conversion>>;
+
+/// Stores the hashes that were computed since the mount's last login. Returns the names of their users.
+async fn store_conversions(txn: &mut dyn MountTxn, conversions: &Conversions) -> Result<Vec<String>> {
+    let (finished, mut names) = (std::mem::take(&mut *conversions.lock()), Vec::new());
+    for Conversion { name, old, new } in finished {
+        if let Some(user) = roles::get::<User>(txn, &name).await?.filter(|user| user.password_hash == old) {
+            roles::put(txn, &name, &User { password_hash: new, ..user });
+            names.push(name);
+        }
+    }
+    Ok(names)
 }
 
 fn parse_password(request: &Request) -> Result<Option<Zeroizing<String>>> {
@@ -261,11 +290,13 @@ fn argon2() -> Argon2<'static> {
 }
 
 async fn hash_password(offload: &Offload, entropy: &Entropy, password: Zeroizing<String>) -> Result<String> {
-    let salt: [u8; 16] = entropy.bytes();
-    let made = offload.run(Pool::Compute, move || {
-        argon2().hash_password_with_salt(password.as_bytes(), &salt).map(|hash| hash.to_string())
-    });
-    made.await.map_err(|error| Error::Internal(format!("cannot hash the password: {error}")))
+    let salt = entropy.bytes();
+    offload.run(Pool::Compute, move || compute_hash(&password, &salt)).await
+}
+
+fn compute_hash(password: &str, salt: &[u8; 16]) -> Result<String> {
+    let hash = argon2().hash_password_with_salt(password.as_bytes(), salt);
+    hash.map(|hash| hash.to_string()).map_err(|error| Error::Internal(format!("cannot hash the password: {error}")))
 }
 
 /// Earlier releases stored hashes of any cost. Those up to this multiple of the limits still work.
@@ -309,9 +340,7 @@ fn verify_password(known: &str, password: &str) -> bool {
 }
 
 /// The hash of a password that no user has, made with the same parameters as the hashes of users.
-static HASH_OF_NOBODY: LazyLock<String> = LazyLock::new(|| {
-    argon2().hash_password_with_salt(b"\0nobody", &[7; 16]).map(|hash| hash.to_string()).unwrap_or_default()
-});
+static HASH_OF_NOBODY: LazyLock<String> = LazyLock::new(|| compute_hash("\0nobody", &[7; 16]).unwrap_or_default());
 
 #[cfg(test)]
 mod tests {
@@ -348,12 +377,13 @@ mod tests {
     }
 
     #[test]
-    fn the_first_login_replaces_a_bcrypt_hash() {
+    fn logins_replace_a_bcrypt_hash() {
         let mut mount = TestMount::new(Userpass);
         for (path, password) in [("users/ann", "sesame"), ("users/ann/password", "other")] {
             mount.update(path, json!({ "password_hash": bcrypt_hash(password) })).unwrap();
             assert!(mount.login("login/ann", json!({"password": "wrong"})).is_err());
             assert_eq!(stored_hash(&mount), bcrypt_hash(password));
+            mount.login("login/ann", json!({ "password": password })).unwrap();
             for _ in 0..2 {
                 mount.login("login/ann", json!({ "password": password })).unwrap();
                 assert!(stored_hash(&mount).starts_with("$argon2id$"), "{path}");
@@ -362,12 +392,24 @@ mod tests {
     }
 
     #[test]
+    fn a_conversion_brings_no_replaced_password_back() {
+        let mut mount = TestMount::new(Userpass);
+        mount.update("users/ann", json!({ "password_hash": bcrypt_hash("old") })).unwrap();
+        mount.login("login/ann", json!({ "password": "old" })).unwrap();
+        mount.update("users/ann", json!({ "password": "new" })).unwrap();
+        mount.login("login/ann", json!({ "password": "new" })).unwrap();
+        assert!(mount.login("login/ann", json!({ "password": "old" })).is_err());
+    }
+
+    #[test]
     fn a_password_that_bcrypt_confuses_replaces_nothing() {
         let mut mount = TestMount::new(Userpass);
         let long = "a".repeat(72);
         for (own, confused) in [(format!("{long}b"), long), ("ab".into(), "ab\0ab".into())] {
             mount.update("users/ann", json!({ "password_hash": bcrypt_hash(&own) })).unwrap();
-            mount.login("login/ann", json!({ "password": confused })).unwrap();
+            for _ in 0..2 {
+                mount.login("login/ann", json!({ "password": confused })).unwrap();
+            }
             assert_eq!(stored_hash(&mount), bcrypt_hash(&own));
         }
     }
