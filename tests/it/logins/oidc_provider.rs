@@ -1,5 +1,7 @@
 //! Holdfast as an OpenID Connect provider: users log in to other programs with it.
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_backend::logical::Operation::{self, Read, Update};
 use jsonwebtoken::jwk::JwkSet;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
@@ -83,6 +85,9 @@ async fn a_program_gets_the_identity_of_its_user() {
         (200, json!({"sub": ann.entity_id, "who": ann.entity_id}))
     );
     assert_eq!(read_userinfo(&tokens["id_token"]).await.0, 401, "an id token is no access token");
+    let mut altered = URL_SAFE_NO_PAD.decode(tokens["access_token"].as_str().unwrap()).unwrap();
+    altered.push(b' ');
+    assert_eq!(read_userinfo(&json!(URL_SAFE_NO_PAD.encode(altered))).await.0, 401);
     node.write(&format!("identity/entity/id/{}", ann.entity_id), json!({"disabled": true})).await;
     assert_eq!(read_userinfo(&tokens["access_token"]).await.0, 401);
 }

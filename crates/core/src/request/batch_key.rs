@@ -114,7 +114,7 @@ impl AccessControl {
     }
 
     /// Returns the secret from which the keys of batch tokens are derived.
-    pub(super) async fn batch_key(&self, unsealed: &UnsealedKeys) -> Result<Salt> {
+    pub(crate) async fn batch_key(&self, unsealed: &UnsealedKeys) -> Result<Salt> {
         let stored = self.batch_key.get(self.state.replicated(), &unsealed.keyring).await?;
         let key = Option::as_ref(&stored).unwrap_or(&unsealed.secrets.salt);
         // Production has the same key, and must not accept a login that a rehearsal has judged by old data.

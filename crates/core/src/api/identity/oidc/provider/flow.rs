@@ -13,10 +13,9 @@ use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::oidc::keys::load_signing_key;
 use crate::api::identity::oidc::provider::{
-    Client, OPENID, Provider, SCOPES, Scope, client_by_id, find_provider, is_assigned, provider_issuer, read_record,
-    record, response_without_envelope,
+    Client, OPENID, Provider, SCOPES, Scope, access_token, client_by_id, find_provider, is_assigned, provider_issuer,
+    read_record, record, response_without_envelope,
 };
-use crate::api::identity::oidc::tokens::verified_claims;
 use crate::api::identity::oidc::{FOREIGN_ENTITY, template, tokens};
 use crate::api::identity::optional_text;
 use holdfast_backend::MountTxn;
@@ -346,7 +345,7 @@ async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Flow
         ("iat".to_string(), json!(now)),
         ("exp".to_string(), json!(end(access_ttl))),
     ]);
-    let access_token = tokens::sign_claims(&key, &access)?;
+    let access_token = access_token::create(core, context, &key, access).await?;
     claims.insert("at_hash".into(), half_hash(&key.algorithm, &access_token).into());
     claims.insert("c_hash".into(), half_hash(&key.algorithm, &code).into());
     Ok(json!({
@@ -361,7 +360,7 @@ async fn claims_for_token(core: &Core, context: &mut EndpointContext<'_>) -> Flo
     let provider = require_provider(context).await?;
     let request = context.request;
     let token = request.token.as_ref().map(Secret::danger_expose_text).unwrap_or_default();
-    let said = verified_claims(core, context, token)
+    let said = access_token::verify(core, context, token)
         .await?
         .ok_or_else(|| invalid_access_token("this is not an access token"))?;
     let text = |name: &str| said.get(name).and_then(Value::as_str).unwrap_or_default();

@@ -2,6 +2,7 @@
 //! code flow). A client is such an application, an assignment lists its allowed entities and groups, and a scope is a
 //! set of claims that it may request.
 
+mod access_token;
 mod flow;
 #[cfg(not(madsim))]
 pub(super) mod import;
