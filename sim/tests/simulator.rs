@@ -391,6 +391,13 @@ fn a_search_finds_keeps_and_replays_a_race_without_a_scenario() {
 }
 
 #[test]
+fn a_case_that_disturbs_nothing_fails() {
+    let folder = tempfile::tempdir().unwrap();
+    let (code, out, err) = run_sim_in(folder.path(), &["run", "script+entities+2+crash", "--seed=1"]);
+    assert!(code != 0 && format!("{out}{err}").contains("line 2 has no point"), "{out}{err}");
+}
+
+#[test]
 fn the_deletion_of_a_rotated_key_does_not_forget_the_next_one() {
     let (folder, run) = (tempfile::tempdir().unwrap(), ["run", "script+aws-login+7+rival-6", "--seed=1"]);
     let (code, out, err) = run_sim_in(folder.path(), &run);

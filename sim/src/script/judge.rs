@@ -145,6 +145,12 @@ impl Judge {
     fn judge_disturbance(&mut self, line: usize, disturbance: Disturbance) -> Verdict {
         let first = SerialOrder { is_request_first: true, request: Part::Answered, rival: Part::Answered };
         let points = self.serial_run(line, disturbance, first)?.records[line].points.clone();
+        let applies = |points: &[Point]| points.iter().any(|point| disturbance.applies_at(point.kind));
+        // A search lists the cases by the points of the plain run.
+        if !applies(&points) && !applies(&self.run(Plan::Whole(Setting::Plain))?.records[line].points) {
+            let what = format!("line {} has no point at which `{}` applies", line + 1, disturbance.name());
+            return Err(vec![Violation::harness(what)]);
+        }
         let has_service = points.iter().any(|point| point.kind == PointKind::Service);
         for (index, point) in points.iter().enumerate().filter(|(_, point)| disturbance.applies_at(point.kind)) {
             let request = summary(&self.runner.script.lines[line].text);
