@@ -35,7 +35,7 @@ pub trait MountTxn: Send {
     }
 
     /// Returns at most `limit` records of a folder without subfolders, by their names after `after`. Like a list, they do
-    /// not join the read set, which has no space for many thousand keys. The transaction's own writes may be missing.
+    /// not join the read set, which has no space for many thousand keys. They include the transaction's own writes.
     fn records<'a>(&'a mut self, folder: &'a str, after: &'a str, limit: usize) -> BoxResult<'a, Vec<(String, Bytes)>> {
         Box::pin(async move {
             let mut records = Vec::new();

@@ -224,6 +224,18 @@ fn the_order_of_imports_does_not_matter() {
 }
 
 #[test]
+fn the_crl_has_each_certificate_right_after_its_revocation() {
+    let (server, _) = start(json!({}));
+    for count in 1..=3 {
+        let leaf = post(&server, "pki/issue/web", json!({"common_name": "a.test"}));
+        server.write("pki/revoke", json!({"serial_number": leaf["serial_number"]}));
+        let answer = server.send("GET", "pki/crl", Value::Null);
+        let (_, crl) = x509_parser::parse_x509_crl(&answer.body).expect("a CRL");
+        assert_eq!(crl.iter_revoked_certificates().count(), count);
+    }
+}
+
+#[test]
 fn a_retired_issuer_has_the_crl_of_its_renewal() {
     let (server, _) = start(json!({"issuer_name": "old"}));
     let leaves = [(); 2].map(|()| post(&server, "pki/issue/web", json!({"common_name": "a.test"})));

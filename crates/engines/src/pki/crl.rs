@@ -266,8 +266,12 @@ pub(super) async fn load_or_rebuild(
 }
 
 /// Rebuilds an issuer's complete CRL after a revocation, if that costs little. Every node then serves it without a commit.
+/// A burst of revocations builds one CRL a second, because each of its conflicts would repeat the signature.
 pub(super) async fn rebuild_if_short(call: &mut Call<'_>, authority: &Authority, id: &str) -> Result<()> {
-    if authority.crl.auto_rebuild || call.txn.list(REVOKED, "", SHORT_ENTRIES + 1).await?.len() > SHORT_ENTRIES {
+    if authority.crl.auto_rebuild
+        || load_lists(call, &authority.crl_id(id)?).await?.complete.next == next_update(authority, call.now).seconds()
+        || call.txn.list(REVOKED, "", SHORT_ENTRIES + 1).await?.len() > SHORT_ENTRIES
+    {
         return Ok(());
     }
     match load_or_rebuild(call, id, CrlKind::Complete, false).await {
@@ -275,6 +279,10 @@ pub(super) async fn rebuild_if_short(call: &mut Call<'_>, authority: &Authority,
         Ok(_) | Err(Error::Invalid(_)) => Ok(()),
         Err(error) => Err(error),
     }
+}
+
+fn next_update(authority: &Authority, now: UnixTime) -> UnixTime {
+    now.plus(holdfast_base::duration::parse(&authority.crl.expiry).unwrap_or(Duration::from_secs(72 * 3600)))
 }
 
 async fn load_lists(call: &mut Call<'_>, crl_id: &str) -> Result<IssuerCrls> {
@@ -333,7 +341,7 @@ async fn build(
             "the CRL has more entries than max_crl_entries: serving all of them. Run tidy, or raise the setting"
         );
     }
-    let next = now.plus(holdfast_base::duration::parse(&settings.expiry).unwrap_or(Duration::from_secs(72 * 3600)));
+    let next = next_update(authority, now);
     let mut signed = Ok(Vec::new());
     call.offload.run_on_this_thread(revoked.len() > 1000, || {
         signed = sign(authority, id, issuer, CrlContent { number, base, revoked, now, next, more: Vec::new() });

@@ -728,6 +728,20 @@ fn issue_and_revoke(mount: &mut TestMount<Pki>) -> Result<Response> {
 }
 
 #[test]
+fn the_read_of_a_short_crl_after_a_revocation_writes_nothing() {
+    let mut mount = mount();
+    response_data(issue_and_revoke(&mut mount));
+    let records = |mount: &TestMount<Pki>| Vec::from_iter(mount.keys().iter().map(|key| mount.stored_value(key)));
+    let before = records(&mount);
+    assert_eq!(crl_numbers(&mut mount), ("1".into(), 1));
+    assert_eq!(records(&mount), before);
+    for _ in 0..5 {
+        response_data(issue_and_revoke(&mut mount));
+    }
+    assert_eq!(crl_numbers(&mut mount), ("2".into(), 6), "a burst builds no CRL for each revocation");
+}
+
+#[test]
 fn a_crl_follows_its_setting_disable() {
     let mut mount = mount_with_revocations(2);
     for (disable, entries) in [(false, 2), (true, 0), (false, 2)] {
@@ -772,7 +786,10 @@ fn a_crl_above_max_crl_entries_loses_no_revocation() {
 /// Returns a mount with this number of revocations.
 fn mount_with_revocations(count: u32) -> TestMount<Pki> {
     let mut mount = mount();
+    // With this setting, the revocation builds no CRL, which would lack the copies.
+    response_data(mount.update("config/crl", json!({ "auto_rebuild": true })));
     response_data(issue_and_revoke(&mut mount));
+    response_data(mount.update("config/crl", json!({ "auto_rebuild": false })));
     let key = mount.keys().into_iter().find(|key| key.starts_with(crl::REVOKED)).expect("a revocation");
     let record = mount.stored_value(&key).expect("a record");
     for number in 1..count {

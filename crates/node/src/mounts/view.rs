@@ -150,7 +150,7 @@ impl MountTxn for MountView<'_> {
     ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>>> {
         let (folder, from) = (self.key(folder), self.key(&format!("{folder}{after}\0")));
         Box::pin(async move {
-            let records = self.txn.scan_untracked(&from, &schema::prefix_end(&folder), limit).await?;
+            let records = self.txn.scan_with_writes(&from, &schema::prefix_end(&folder), limit).await?;
             let name = |key: &[u8]| String::from_utf8_lossy(&key[folder.len()..]).into_owned();
             Ok(records.into_iter().map(|(key, value)| (name(&key), value)).collect())
         })
@@ -356,6 +356,10 @@ mod tests {
         assert_eq!(view(&mut txn).records("b/", "", 1).await.unwrap(), [("x".to_string(), Bytes::from("b/x"))]);
         let rest = view(&mut txn).records("b/", "x", 9).await.unwrap();
         assert_eq!(rest.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["y", "z"]);
+        view(&mut txn).delete("b/x");
+        view(&mut txn).put("b/yy", b"");
+        let changed = view(&mut txn).records("b/", "", 2).await.unwrap();
+        assert_eq!(changed.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["y", "yy"]);
         let batch = txn.into_batch();
         assert!(batch.checks.is_empty() && batch.ranges.is_empty());
     }

@@ -366,6 +366,31 @@ impl BarrierTxn {
         pairs.into_iter().map(open).collect()
     }
 
+    /// Like [`BarrierTxn::scan_untracked`], with this transaction's own writes.
+    ///
+    /// # Errors
+    /// Like [`BarrierTxn::get`].
+    pub async fn scan_with_writes(
+        &mut self,
+        from: &[u8],
+        to: &[u8],
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, BarrierError> {
+        let (first, end) = self.namespace.stored_range(from, to);
+        let cached = self.cached.range(Bytes::copy_from_slice(&first)..).take_while(|(key, _)| key[..] < end[..]);
+        let written = Vec::from_iter(cached.filter_map(|(key, known)| match known {
+            CachedValue::Written(value, _) => Some((self.namespace.local_key(key.clone()), value.clone())),
+            CachedValue::Read(_) => None,
+        }));
+        let stored = self.scan_untracked(from, to, limit.saturating_add(written.len())).await?;
+        if written.is_empty() {
+            return Ok(stored);
+        }
+        let mut all = BTreeMap::from_iter(stored.into_iter().map(|(key, value)| (key, Some(value))));
+        all.extend(written);
+        Ok(all.into_iter().filter_map(|(key, value)| Some((key, value?))).take(limit).collect())
+    }
+
     /// Returns the transaction below the barrier, for data that is not encrypted: plain records and the Raft term. It
     /// maps no key into the namespace.
     pub fn raw_txn(&mut self) -> &mut Txn {
