@@ -352,8 +352,17 @@ fn a_secondary_with_retired_shares_is_not_promotable_until_it_has_a_kms() {
 
 #[test]
 fn shares_beside_a_kms_get_new_seal_keys_at_both_sites() {
-    let shape = ExtraConfig { top: format!("{STATIC_SEAL}\nseal \"shamir\" {{}}"), ..ExtraConfig::default() };
-    let (a, mut b) = connected(Path::new(OURS), 1, &shape);
+    let seals = STATIC_SEAL.replace('{', "{\n  priority = 1") + "seal \"shamir\" { priority = 2 }";
+    let [a, b] = [(); 2].map(|()| {
+        let mut site = Cluster::start(1, &ExtraConfig { top: seals.clone(), ..ExtraConfig::default() });
+        let wanted = json!({ "recovery_shares": 3, "recovery_threshold": 2 });
+        let mut made = site.nodes[0].http("PUT", "sys/init", "", &wanted).ok();
+        site.root = made["root_token"].as_str().expect("a token").into();
+        site.shares = serde_json::from_value(made["recovery_keys"].take()).expect("shares");
+        site.active().http("POST", "sys/mounts/secret", &site.root, &json!({ "type": "kv-v2" })).ok();
+        site
+    });
+    let (a, mut b) = connect(Path::new(OURS), a, b);
     let (primary, wanted) = (a.active(), json!({ "secret_shares": 1, "secret_threshold": 1 }));
     let term = || primary.get("sys/key-status", &a.root).json()["term"].as_u64();
     let (before, begun) = (term(), primary.http("PUT", "sys/rekey-recovery-key/init", "", &wanted).ok());

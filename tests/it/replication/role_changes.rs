@@ -368,6 +368,22 @@ async fn a_secondary_takes_the_primarys_shares_and_root_key_after_a_rekey() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rekey_before_the_first_copy_does_not_stop_it() {
+    let (a, b) = tokio::join!(Site::start(), Site::start());
+    a.dr("primary/enable", json!({})).await.expect("a primary");
+    let token = a.token_for("b").await;
+    // The activation waits for this lock when it has got the root key.
+    let first_turn = b.node.core().replication.keys_stay.lock().await;
+    let rekey = async {
+        a.until(async |status| status["secondaries"][0].is_object()).await;
+        a.rekey(&a.node.share).await;
+        drop(first_turn);
+    };
+    tokio::join!(b.dr("secondary/enable", json!({ "token": token })), rekey).0.expect("a secondary");
+    b.until_in_step_with(&a).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_former_primary_stores_no_new_root_key_under_its_old_keys() {
     let (a, b, token) = sites().await;
     a.dr("primary/demote", json!({})).await.expect("a demotion");

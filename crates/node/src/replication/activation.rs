@@ -16,8 +16,8 @@ use super::messages::{decode, encode};
 use super::records::{self, PeerCluster, Secondary};
 use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::records::{codec, plain};
 use holdfast_raft::barrier::cipher::Key;
 use holdfast_raft::barrier::{BarrierTxn, RootKey};
 use holdfast_raft::grant::{Grant, PublicKey};
@@ -93,6 +93,12 @@ pub(super) struct ActivationReply {
     grant: Grant,
     /// The root key, encrypted for the node that has asked.
     root_key: Vec<u8>,
+}
+
+pub(super) struct HandedKey {
+    pub root: RootKey,
+    /// The primary's record of this key. It follows the [`ActivationReply`], except in release 0.5.0.
+    pub record: Option<plain::RootKey>,
 }
 
 /// Returns a MAC of the request under the token's secret. The grant contains the key of the node that asks.
@@ -242,7 +248,8 @@ impl Replication {
             cluster = grant.cluster_id,
             "replication: a secondary was admitted and gets the root key"
         );
-        let root = self.node.root_keys(&unsealed.keyring).await?.into_iter().next().ok_or(Error::Sealed)?;
+        let stored = self.node.stored_root_key().await?;
+        let root = RootKey::unwrap_under(&self.node.require_unsealed().await?.keyring, &stored)?;
         let (key, entropy) = (derive_reply_key(&secret), &self.runtime.entropy);
         let welcome = ActivationReply {
             set: site.standing.set.clone(),
@@ -251,7 +258,7 @@ impl Replication {
             grant: self.own_grant()?,
             root_key: key.encrypt(entropy, b"root key", root.key().danger_expose()),
         };
-        Ok(key.encrypt(entropy, &proven, &encode(&welcome)))
+        Ok(key.encrypt(entropy, &proven, &encode(&(welcome, stored))))
     }
 
     /// On a future secondary: redeems the token at the primary's active node.
@@ -262,7 +269,7 @@ impl Replication {
         &self,
         unsealed: &UnsealedKeys,
         token: &ActivationToken,
-    ) -> Result<(ActivationReply, RootKey)> {
+    ) -> Result<(ActivationReply, HandedKey)> {
         let (secondary, grant) = (self.own_peer_record(unsealed), self.own_grant()?);
         let (proof, own_key) =
             (*compute_proof(&token.secret, &token.name, &secondary, &grant).as_bytes(), grant.public_key);
@@ -317,11 +324,13 @@ fn decrypt_activation_reply(
     sealed: &[u8],
     own_key: PublicKey,
     proven: PublicKey,
-) -> Option<(ActivationReply, RootKey)> {
+) -> Option<(ActivationReply, HandedKey)> {
     let key = derive_reply_key(&token.secret);
-    let welcome: ActivationReply = decode(&key.decrypt(&own_key, sealed)?).ok()?;
+    let plain = key.decrypt(&own_key, sealed)?;
+    let (welcome, rest) = postcard::take_from_bytes::<ActivationReply>(&plain).ok()?;
     let root = RootKey::from_slice(&key.decrypt(b"root key", &welcome.root_key)?)?;
-    (welcome.grant.public_key == proven && welcome.grant.verify(&token.primary.keys)).then_some((welcome, root))
+    let handed = HandedKey { root, record: decode(rest).ok() };
+    (welcome.grant.public_key == proven && welcome.grant.verify(&token.primary.keys)).then_some((welcome, handed))
 }
 
 #[cfg(test)]

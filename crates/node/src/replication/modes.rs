@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Replication;
-use super::activation::ActivationToken;
+use super::activation::{ActivationToken, HandedKey};
 use super::records::{self, Primary};
 use super::seals::NEEDS_KMS;
 use crate::state::UnsealedKeys;
@@ -60,7 +60,7 @@ impl Replication {
         if lacks_kms && !site.standing.has_copy {
             return Err(Error::invalid(NEEDS_KMS));
         }
-        let (welcome, root) = self.redeem_token(unsealed, &token).await?;
+        let (welcome, HandedKey { root, record }) = self.redeem_token(unsealed, &token).await?;
         // Until the turn a copy from the present primary could replace the keyring.
         let _keys_stay = self.keys_stay.lock().await;
         let (now, keyring) = (self.site(), self.node.require_unsealed().await?.keyring);
@@ -95,6 +95,7 @@ impl Replication {
                 return Err(Error::invalid(NEEDS_KMS));
             }
             writes.push(records::put(schema::HANDED_ROOT_KEY, &root.wrap_under(&keyring, &self.runtime.entropy)));
+            writes.extend(record.map(|record| records::put(records::HANDED_RECORD, &record)));
         }
         let earlier = records::last_primary(&now)?.filter(|_| keeps_copy);
         primary.own_reign = match (now.standing.source, now.standing.followed) {

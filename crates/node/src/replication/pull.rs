@@ -279,7 +279,9 @@ impl Replication {
         }
         if pulling.streams_since.is_some_and(|since| self.runtime.clock.boot().saturating_sub(since) > HANDED_KEY_TIME)
         {
-            writes.extend(records::delete_matching(&site, |name| name == schema::HANDED_ROOT_KEY));
+            writes.extend(records::delete_matching(&site, |name| {
+                [schema::HANDED_ROOT_KEY, records::HANDED_RECORD].contains(&name)
+            }));
         }
         if writes.is_empty() {
             return Ok(());

@@ -10,6 +10,7 @@ use super::Replication;
 use super::connection::Connection;
 use super::messages::SiteRequest;
 use super::records::{self, PeerCluster};
+use crate::unseal::auto_unseal::members::offer_root_key;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::plain;
 use holdfast_base::records::schema::{self, Kind};
@@ -65,16 +66,30 @@ impl Replication {
         Ok(answers.any(async |(_, answer)| answer.unwrap_or(false)).await)
     }
 
-    /// Adds the primary's root key to those that [`crate::Node::root_keys`] returns, if the primary has had this site's.
+    /// Adds the primary's root key to those that [`crate::Node::root_keys`] returns, if the primary has had the one of this
+    /// site. Before the first copy, that is the one that it has handed over.
     pub(super) async fn fetch_root_key(&self, line: &Connection, held: &Keyring) -> Result<()> {
-        let stored = self.node.stored_root_key().await?;
-        let own = RootKey::unwrap_under(held, &stored)?;
+        let (site, present) = (self.site(), self.node.stored_root_key().await?);
+        let handed = site.record(schema::HANDED_ROOT_KEY)?.zip(site.record(records::HANDED_RECORD)?);
+        let (own, stored) = handed.filter(|_| !site.standing.has_copy).unwrap_or((present.clone(), present));
+        let own = RootKey::unwrap_under(held, &own)?;
         let encrypted: Option<Vec<u8>> = line.call(&SiteRequest::RootKey(stored)).await?;
         let root = encrypted.and_then(|encrypted| RootKey::from_slice(&own.key().decrypt(CONTEXT, &encrypted)?));
         if let Some(root) = root {
             self.state.keep_offered_root_key(root.wrap_under(held, &self.runtime.entropy));
         }
         Ok(())
+    }
+
+    /// Gives this root key to the members if only this node has it. They then stay unsealed during the copy.
+    pub(super) async fn share_fetched_key(&self, root: &RootKey, held: &Keyring) -> Result<()> {
+        let is_root = |offer: &plain::RootKey| {
+            RootKey::unwrap_under(held, offer).is_ok_and(|offered| offered.key().constant_time_eq(root.key()))
+        };
+        match self.state.offered_root_keys().into_iter().find(is_root) {
+            Some(offer) => offer_root_key(&self.node, offer).await,
+            None => Ok(()),
+        }
     }
 
     async fn has_keys_request(&self) -> Result<SiteRequest> {

@@ -14,7 +14,6 @@ use crate::seal::auto::{AutoSeal, RecoveryConfig};
 use crate::seal::key::SHAMIR;
 use crate::unseal::auto_unseal::change::SealRequest;
 use crate::unseal::auto_unseal::fetch_key::unwrap_with_any_kms;
-use crate::unseal::auto_unseal::members::offer_root_key;
 use crate::unseal::new_keys::NewKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
@@ -149,9 +148,7 @@ impl Replication {
             if !self.has_root_key(&root).await? {
                 config = self.rewrap_seal(&root, &keyring, config, opened, &mut records).await?;
                 records.insert(schema::key(Kind::SealConfig, b""), codec::encode(&config));
-                if !needs_other_root {
-                    offer_root_key(&self.node, root.wrap_under(&held, &self.runtime.entropy)).await?;
-                }
+                self.share_fetched_key(&root, &held).await?;
             }
         }
         Ok(SiteWrites { before: site.own, writes: self.share_update_writes(&site, &config, &opened.seal, records)? })
