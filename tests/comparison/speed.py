@@ -89,7 +89,7 @@ def time_case(case: Case, runner: Runner, name: str) -> Iterator[tuple[str, floa
     for step in steps + parse_steps(case.sample.cleanup):
         answer = runner.send(step, scope)
         if answer and 200 <= answer[0] < 300 and not step.at_vault and step.method != "AWAIT":
-            path, seconds = case.row.path if step.path == case.path else step.path, runner.server.last_seconds
+            path, seconds = case.row.path if step.path in (case.path, "${path}") else step.path, runner.server.last_seconds
             if path == "sys/remount":
                 seconds += time_move(runner.server, answer[1]["data"]["migration_id"])
             yield f"{step.method} {path} {case.sample.variant if step.label == 'write' else ''}".strip(), seconds
