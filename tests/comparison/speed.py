@@ -86,9 +86,12 @@ def time_case(case: Case, runner: Runner, name: str) -> Iterator[tuple[str, floa
     runner.prepare_mount(case)
     scope = runner.mount_scope | {"name": name, "path": case.path.replace("${name}", name)}
     steps: list[Step] = case.steps if isinstance(case, ReadCase) else case.creation + case.checks
+    is_refused = False
     for step in steps + parse_steps(case.sample.cleanup):
         answer = runner.send(step, scope)
-        if answer and 200 <= answer[0] < 300 and not step.at_vault and step.method != "AWAIT":
+        # The later steps would succeed without any work, such as the deletion of a mount whose type OpenBao lacks.
+        is_refused |= bool(answer and step.label == "write" and answer[0] >= 400)
+        if answer and 200 <= answer[0] < 300 and not is_refused and not step.at_vault and step.method != "AWAIT":
             path, seconds = case.row.path if step.path in (case.path, "${path}") else step.path, runner.server.last_seconds
             if path == "sys/remount":
                 seconds += time_move(runner.server, answer[1]["data"]["migration_id"])
