@@ -129,7 +129,7 @@ impl Core {
     }
 
     /// Returns the reason why an alias must not be created because of its twins. They may be the same person, who would
-    /// escape the restrictions of their entity. Without a reason, it notes the twins in the transaction.
+    /// escape the restrictions of their entity. It also adds the twins to their index.
     pub(crate) async fn twin_conflict(
         &self,
         unsealed: &UnsealedKeys,

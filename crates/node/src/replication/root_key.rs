@@ -25,8 +25,10 @@ const JOIN_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) fn replaces_root_key(batch: &StepBatch) -> bool {
     let key = schema::key(Kind::RootKey, b"");
-    let writes_key = |step: &ReplicatedStep| matches!(step, ReplicatedStep::Write { writes, .. } if writes.iter().any(|write| *write.key() == key));
-    batch.steps.iter().any(writes_key)
+    batch.steps.iter().any(|step| match step {
+        ReplicatedStep::Write { writes, .. } => writes.iter().any(|write| *write.key() == key),
+        ReplicatedStep::DeletePrefix { .. } => false,
+    })
 }
 
 impl Replication {

@@ -65,11 +65,11 @@ fn merge_primary_shares(own: &SealConfig, theirs: &[(Bytes, Bytes)]) -> Result<O
     let taken = |wanted: &[Bytes]| -> BTreeMap<Bytes, Bytes> {
         theirs.iter().filter(|(key, _)| wanted.contains(key)).cloned().collect()
     };
-    // If the primary has no shares, the secondary keeps its own: operators need some to make a DR token.
     // The same shares have another root key after a migration to a KMS and back.
     let is_new = |config: &SealConfig| {
         config.check_key != own.check_key || config.kind == SHAMIR && own.kind == SHAMIR && config != own
     };
+    // If the primary has no shares, the secondary keeps its own: operators need some to make a DR token.
     let config = find_seal_config(theirs)?.filter(|config| config.threshold > 0 && is_new(config));
     let Some(config) = config else { return Ok(Some(BTreeMap::new())) };
     match AutoSeal::from_config(own)? {
