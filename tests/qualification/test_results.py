@@ -34,4 +34,7 @@ class ResultTest(unittest.TestCase):
     def test_the_page_shows_the_stored_results(self) -> None:
         stored = results.read(ROOT / "ci/qualification.json")
         self.assertEqual((ROOT / "docs/qualification.md").read_text(encoding="utf-8"), page.render(stored))
-        self.assertIn(f"# soak\n{stored['soak'].lines[0]}\n", page.render_output(stored))
+
+    def test_the_output_has_the_lines_of_each_part_that_ran(self) -> None:
+        output = page.render_output({"soak": add_runs(None, SERIES), "lag": SERIES})
+        self.assertEqual(output, f"# lag\n{SERIES.lines[0]}\n\n# soak\n2000 runs passed in a row\n")
