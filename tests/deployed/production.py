@@ -2,12 +2,13 @@
 
 import json
 import re
+import secrets
 from pathlib import Path
 
 from application import Application
-from machine import AWS_VARIABLES, DROP_INS, Machine
+from machine import AWS_VARIABLES, Machine
 from manual import block
-from shell import FILES, report
+from shell import report
 
 IS_HEALTHY = "vault operator raft autopilot state -format=json | jq -e '.Healthy and (.Voters | length == 3) and (.Servers | length == 3)'"
 FRONTEND = """defaults
@@ -20,22 +21,32 @@ frontend applications
   stats uri /stats
   default_backend vault
 """
+SECOND_SEAL = """seal "static" {
+  name           = "spare"
+  priority       = 2
+  current_key_id = "spare"
+  current_key    = "env://SEAL_KEY"
+}
+
+seal "awskms" {
+  priority = 1"""
 
 
 class Production:
-    def __init__(self, release: Path) -> None:
+    def __init__(self, release: Path, has_second_seal: bool = False) -> None:
         self.operator = operator = Machine("operator")
         self.nodes = [Machine(f"vault-{number}") for number in (1, 2, 3)]
+        # The variables of AWS stand for the role of the machine.
+        config, variables = block("production", "THIS_NODE.internal"), AWS_VARIABLES
+        if has_second_seal:
+            config = config.replace('seal "awskms" {', SECOND_SEAL)
+            variables += f"SEAL_KEY={secrets.token_hex(32)}\n"
         for node in self.nodes:
             node.allow_mlock()
-            # These variables stand for the role of the machine.
-            node.write("/etc/vault.d/vault.env", AWS_VARIABLES)
-            if release != FILES:
-                # Before 0.5.0, the unit did not read that file.
-                node.write(f"{DROP_INS}/role.conf", "[Service]\nEnvironmentFile=/etc/vault.d/vault.env\n")
+            node.write("/etc/vault.d/vault.env", variables)
         operator.receive_package(release)
         operator.run(block("production", "openssl req"))
-        operator.write("vault.hcl", block("production", "THIS_NODE.internal"))
+        operator.write("vault.hcl", config)
         operator.run(block("production", "scp "))
         operator.wait_for("curl --fail --cacert ca.crt https://vault-1.internal:8200/v1/sys/health?standbyok=true")
         output = operator.run("systemd-ask-password() { echo a long password; }\n" + block("production", "vault login"))
