@@ -14,5 +14,5 @@ mod restore_argument;
 mod restore_rules;
 mod schedules;
 mod self_check;
-mod snapshots;
+pub mod snapshots;
 mod undo;

@@ -72,10 +72,10 @@ type Records = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// The files of a snapshot. Any program that knows the format can split and rebuild a snapshot like this.
 #[derive(Clone)]
-struct Files(Vec<(String, Vec<u8>)>);
+pub struct Files(Vec<(String, Vec<u8>)>);
 
 impl Files {
-    fn of(snapshot: &[u8]) -> Files {
+    pub fn of(snapshot: &[u8]) -> Files {
         let mut archive = tar::Archive::new(GzDecoder::new(snapshot));
         let files = archive.entries().expect("a tar").map(|file| {
             let (mut file, mut bytes) = (file.expect("a file"), Vec::new());
@@ -97,12 +97,17 @@ impl Files {
         self
     }
 
-    fn with_records(mut self, change: fn(&mut Records)) -> Files {
-        let (mut pairs, mut records, mut state) = (PairReader::default(), Vec::new(), Vec::new());
+    pub fn records(&mut self) -> Records {
+        let (mut pairs, mut records) = (PairReader::default(), Vec::new());
         pairs.push(self.file(STATE));
         while let Some((key, value)) = pairs.next_pair().expect("a record") {
             records.push((key.to_vec(), value.to_vec()));
         }
+        records
+    }
+
+    fn with_records(mut self, change: fn(&mut Records)) -> Files {
+        let (mut records, mut state) = (self.records(), Vec::new());
         change(&mut records);
         records.iter().for_each(|(key, value)| pairs::append_record(&mut state, key, value));
         *self.file(STATE) = state;

@@ -2,4 +2,5 @@
 
 mod aws_rotation;
 pub mod operator_commands;
+mod retired_shares;
 mod role_changes;

@@ -10,7 +10,7 @@ use crate::security::unseal_interference::complete_despite_stranger;
 use crate::support::cluster::STATIC_SEAL;
 use crate::support::{Bao, Cluster, ExtraConfig, HttpResponse, Node, assert_contains_all, find_program, poll_until};
 
-const OURS: &str = env!("CARGO_BIN_EXE_holdfast");
+pub(super) const OURS: &str = env!("CARGO_BIN_EXE_holdfast");
 const ATTEMPT: &str = "sys/replication/dr/secondary/generate-operation-token/attempt";
 
 fn status(node: &Node) -> Value {
@@ -30,7 +30,7 @@ pub fn connected(client: &Path, nodes: usize, shape: &ExtraConfig) -> (Cluster, 
     connect(client, Cluster::start_ready_with(1, shape), Cluster::start_ready_with(nodes, shape))
 }
 
-fn connect(client: &Path, a: Cluster, b: Cluster) -> (Cluster, Cluster) {
+pub(super) fn connect(client: &Path, a: Cluster, b: Cluster) -> (Cluster, Cluster) {
     assert!(a.put(0, "before", "kept"));
     let at_a = a.bao(0).with_program(client);
     at_a.run("write -f sys/replication/dr/primary/enable").expect_success();
@@ -347,36 +347,6 @@ fn a_secondary_with_retired_shares_is_not_promotable_until_it_has_a_kms() {
     migrate(&mut b);
     poll_until("the secondary has the new shares", 60, || (status(&b.nodes[0])["promotable"] == true).then_some(()));
     assert_eq!(b.nodes[0].get("sys/ha-status", &of_old_shares).status, 403);
-    assert_eq!(operate(&b.nodes[0], &new, "operation-token/delete", &json!({})).status, 204);
-}
-
-#[test]
-fn shares_beside_a_kms_get_new_seal_keys_at_both_sites() {
-    let seals = STATIC_SEAL.replace('{', "{\n  priority = 1") + "seal \"shamir\" { priority = 2 }";
-    let [a, b] = [(); 2].map(|()| {
-        let mut site = Cluster::start(1, &ExtraConfig { top: seals.clone(), ..ExtraConfig::default() });
-        let wanted = json!({ "recovery_shares": 3, "recovery_threshold": 2 });
-        let mut made = site.nodes[0].http("PUT", "sys/init", "", &wanted).ok();
-        site.root = made["root_token"].as_str().expect("a token").into();
-        site.shares = serde_json::from_value(made["recovery_keys"].take()).expect("shares");
-        site.active().http("POST", "sys/mounts/secret", &site.root, &json!({ "type": "kv-v2" })).ok();
-        site
-    });
-    let (a, mut b) = connect(Path::new(OURS), a, b);
-    let (primary, wanted) = (a.active(), json!({ "secret_shares": 1, "secret_threshold": 1 }));
-    let term = || primary.get("sys/key-status", &a.root).json()["term"].as_u64();
-    let (before, begun) = (term(), primary.http("PUT", "sys/rekey-recovery-key/init", "", &wanted).ok());
-    let give = |share| {
-        primary.http("PUT", "sys/rekey-recovery-key/update", "", &json!({ "key": share, "nonce": begun["nonce"] }))
-    };
-    give(&a.shares[0]).ok();
-    let new = give(&a.shares[1]).ok()["keys"][0].take();
-    assert!(term() > before);
-    wait_in_step(&b, &a);
-    b.nodes[0].terminate();
-    b.nodes[0].start();
-    wait_in_step(&b, &a);
-    let new = [new.as_str().expect("a share").to_string()];
     assert_eq!(operate(&b.nodes[0], &new, "operation-token/delete", &json!({})).status, 204);
 }
 

@@ -8,7 +8,7 @@ use holdfast_base::limits::Limits;
 use holdfast_base::records::codec;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_config::address::HostPort;
-use holdfast_raft::barrier::RootKey;
+use holdfast_raft::barrier::{Keyring, RootKey};
 use holdfast_raft::version::{KNOWN, OLDEST};
 use serde_json::{Value, json};
 
@@ -365,6 +365,20 @@ async fn a_secondary_takes_the_primarys_shares_and_root_key_after_a_rekey() {
     }
     b.node.unseal_with(made["keys"][0].as_str().expect("a share")).await;
     assert!(b.read("before").await.is_ok());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_keys_of_a_secondary_decrypt_no_stored_root_key_of_its_primary() {
+    let (a, b) = tokio::join!(Site::start(), Site::start());
+    let first_keys = b.node.core().node.require_unsealed().await.expect("the keys").keyring;
+    a.dr("primary/enable", json!({})).await.expect("a primary");
+    b.dr("secondary/enable", json!({ "token": a.token_for("b").await })).await.expect("a secondary");
+    let stored = b.node.core().raft.state().site().record(schema::HANDED_ROOT_KEY).expect("a record").expect("a key");
+    let opened = RootKey::unwrap_under(&first_keys, &stored).expect("the first keys decrypt it");
+    let key = schema::key(Kind::Keyring, b"");
+    let keyring = a.node.core().raft.state().get(&key).await.expect("the state").expect("a keyring");
+    assert!(Keyring::decrypt(&opened, &codec::decode(&key, &keyring.value).expect("a record")).is_err());
+    b.until_in_step_with(&a).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

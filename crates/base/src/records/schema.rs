@@ -182,7 +182,8 @@ pub const SUFFRAGES: &str = "suffrage/";
 /// Under `Kind::Setting`: the program versions that were active.
 pub const VERSIONS: &str = "versions";
 
-/// Under `Kind::Replication`: the primary's root key, encrypted by the keyring that a secondary had before its copy.
+/// Under `Kind::Replication`: a voucher for the primary's root key, encrypted by the keyring that a secondary had before its
+/// copy. Below cluster version 8, it is the root key itself.
 pub const HANDED_ROOT_KEY: &[u8] = b"root-key";
 
 /// Under `Kind::Replication`: prefix of the DR operation tokens that were made from shares.

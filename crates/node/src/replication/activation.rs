@@ -97,8 +97,16 @@ pub(super) struct ActivationReply {
 
 pub(super) struct HandedKey {
     pub root: RootKey,
-    /// The primary's record of this key. It follows the [`ActivationReply`], except in release 0.5.0.
-    pub record: Option<plain::RootKey>,
+    /// It follows the [`ActivationReply`], except in release 0.5.0.
+    pub voucher: Option<Voucher>,
+}
+
+/// A random key that the primary takes for one of its former root keys. It decrypts nothing that is stored, so a secondary
+/// can keep it under its first keys, and still ask for the root key after a restart.
+pub(super) struct Voucher {
+    pub key: RootKey,
+    /// The same key, encrypted by the primary's keyring.
+    pub record: plain::RootKey,
 }
 
 /// Returns a MAC of the request under the token's secret. The grant contains the key of the node that asks.
@@ -248,9 +256,9 @@ impl Replication {
             cluster = grant.cluster_id,
             "replication: a secondary was admitted and gets the root key"
         );
-        let stored = self.node.stored_root_key().await?;
-        let root = RootKey::unwrap_under(&self.node.require_unsealed().await?.keyring, &stored)?;
+        let (stored, keyring) = (self.node.stored_root_key().await?, self.node.require_unsealed().await?.keyring);
         let (key, entropy) = (derive_reply_key(&secret), &self.runtime.entropy);
+        let (root, voucher) = (RootKey::unwrap_under(&keyring, &stored)?, RootKey::generate(entropy));
         let welcome = ActivationReply {
             set: site.standing.set.clone(),
             reign: site.standing.reign,
@@ -258,7 +266,8 @@ impl Replication {
             grant: self.own_grant()?,
             root_key: key.encrypt(entropy, b"root key", root.key().danger_expose()),
         };
-        Ok(key.encrypt(entropy, &proven, &encode(&(welcome, stored))))
+        let encrypted_voucher = key.encrypt(entropy, b"voucher", voucher.key().danger_expose());
+        Ok(key.encrypt(entropy, &proven, &encode(&(welcome, encrypted_voucher, voucher.wrap_under(&keyring, entropy)))))
     }
 
     /// On a future secondary: redeems the token at the primary's active node.
@@ -329,7 +338,10 @@ fn decrypt_activation_reply(
     let plain = key.decrypt(&own_key, sealed)?;
     let (welcome, rest) = postcard::take_from_bytes::<ActivationReply>(&plain).ok()?;
     let root = RootKey::from_slice(&key.decrypt(b"root key", &welcome.root_key)?)?;
-    let handed = HandedKey { root, record: decode(rest).ok() };
+    let voucher = decode::<(Vec<u8>, plain::RootKey)>(rest).ok().and_then(|(encrypted, record)| {
+        Some(Voucher { key: RootKey::from_slice(&key.decrypt(b"voucher", &encrypted)?)?, record })
+    });
+    let handed = HandedKey { root, voucher };
     (welcome.grant.public_key == proven && welcome.grant.verify(&token.primary.keys)).then_some((welcome, handed))
 }
 

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Replication;
 use super::activation::{ActivationToken, HandedKey};
+use super::messages::EVIDENCE_VERSION;
 use super::records::{self, Primary};
 use super::seals::NEEDS_KMS;
 use crate::state::UnsealedKeys;
@@ -60,7 +61,7 @@ impl Replication {
         if lacks_kms && !site.standing.has_copy {
             return Err(Error::invalid(NEEDS_KMS));
         }
-        let (welcome, HandedKey { root, record }) = self.redeem_token(unsealed, &token).await?;
+        let (welcome, HandedKey { root, voucher }) = self.redeem_token(unsealed, &token).await?;
         // Until the turn a copy from the present primary could replace the keyring.
         let _keys_stay = self.keys_stay.lock().await;
         let (now, keyring) = (self.site(), self.node.require_unsealed().await?.keyring);
@@ -94,8 +95,14 @@ impl Replication {
             if lacks_kms {
                 return Err(Error::invalid(NEEDS_KMS));
             }
-            writes.push(records::put(schema::HANDED_ROOT_KEY, &root.wrap_under(&keyring, &self.runtime.entropy)));
-            writes.extend(record.map(|record| records::put(records::HANDED_RECORD, &record)));
+            // The copy retires this site's keys, and they would decrypt a stored root key on any image of the disk.
+            let voucher = voucher.filter(|_| welcome.version.min(self.raft.cluster_version()) >= EVIDENCE_VERSION);
+            let (stored, entropy) = (voucher.as_ref().map_or(&root, |voucher| &voucher.key), &self.runtime.entropy);
+            writes.push(records::put(schema::HANDED_ROOT_KEY, &stored.wrap_under(&keyring, entropy)));
+            if let Some(voucher) = voucher {
+                writes.push(records::put(records::VOUCHER, &voucher.record));
+                self.state.keep_offered_root_key(root.wrap_under(&keyring, entropy));
+            }
         }
         let earlier = records::last_primary(&now)?.filter(|_| keeps_copy);
         primary.own_reign = match (now.standing.source, now.standing.followed) {

@@ -280,7 +280,7 @@ impl Replication {
         if pulling.streams_since.is_some_and(|since| self.runtime.clock.boot().saturating_sub(since) > HANDED_KEY_TIME)
         {
             writes.extend(records::delete_matching(&site, |name| {
-                [schema::HANDED_ROOT_KEY, records::HANDED_RECORD].contains(&name)
+                [schema::HANDED_ROOT_KEY, records::VOUCHER].contains(&name)
             }));
         }
         if writes.is_empty() {

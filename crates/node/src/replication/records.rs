@@ -35,8 +35,8 @@ pub(super) const NEWS: &[u8] = b"news";
 /// Name of the [`PendingShares`] record.
 pub(super) const NEW_SHARES: &[u8] = b"new-shares";
 
-/// Name of the primary's own record of the root key that it has handed over. It lets the secondary ask for a later one.
-pub(super) const HANDED_RECORD: &[u8] = b"handed-record";
+/// Name of the primary's record of a [`Voucher`](super::activation::Voucher).
+pub(super) const VOUCHER: &[u8] = b"voucher";
 
 /// Name of the [`LostWrites`] record.
 pub(super) const LOST_WRITES: &[u8] = b"lost-writes";

@@ -69,10 +69,10 @@ impl Replication {
     }
 
     /// Adds the primary's root key to those that [`crate::Node::root_keys`] returns, if the primary has had the one of this
-    /// site. Before the first copy, that is the one that it has handed over.
+    /// site. Before the first copy, the voucher takes its place.
     pub(super) async fn fetch_root_key(&self, line: &Connection, held: &Keyring) -> Result<()> {
         let (site, present) = (self.site(), self.node.stored_root_key().await?);
-        let handed = site.record(schema::HANDED_ROOT_KEY)?.zip(site.record(records::HANDED_RECORD)?);
+        let handed = site.record(schema::HANDED_ROOT_KEY)?.zip(site.record(records::VOUCHER)?);
         let (own, stored) = handed.filter(|_| !site.standing.has_copy).unwrap_or((present.clone(), present));
         let own = RootKey::unwrap_under(held, &own)?;
         let encrypted: Option<Vec<u8>> = line.call(&SiteRequest::RootKey(stored)).await?;

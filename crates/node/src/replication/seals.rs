@@ -195,8 +195,8 @@ impl Replication {
     ) -> Result<SealConfig> {
         let (node, entropy, version) = (&self.node, &self.runtime.entropy, self.raft.cluster_version());
         match (AutoSeal::from_config(&own)?, find_seal_config(&opened.seal)?) {
-            // The primary's old shares would find the present seal key in any old image of this site.
-            (Some(auto), _) if auto.has_shares_copy() && self.site().standing.has_copy => {
+            // Retired shares, of either site, would find the present seal key in any old image of this one.
+            (Some(auto), _) if auto.has_shares_copy() => {
                 let new = node.prepare_seal(&own, SealRequest::NewKey, Some(root), None).await?;
                 let keys = NewKeys { challenge: new.challenge.as_ref(), ..NewKeys::default() };
                 records.extend(node.encrypt_secrets(&keys, keyring).map(|(key, value)| (key, value.into_bytes())));

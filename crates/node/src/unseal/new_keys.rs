@@ -55,8 +55,9 @@ impl Node {
         let (root, challenge, people) = (new.seal.root.as_ref(), new.seal.challenge_key.as_ref(), &new.seal.shares_key);
         let mut keys = NewKeys { root, challenge, shares: Some(people) };
         let (next_root, prepared);
-        // Shares that unseal beside a KMS would find the present seal key in any old snapshot.
-        if AutoSeal::from_config(&config)?.is_some_and(|auto| auto.has_shares_copy()) {
+        // Shares that unseal beside a KMS, here or at a secondary, would find the present keys in any old snapshot.
+        let is_primary = self.raft.state().mode() == Mode::Primary;
+        if AutoSeal::from_config(&config)?.is_some_and(|auto| auto.has_shares_copy() || is_primary) {
             next_root = self.next_root_key();
             prepared = self.prepare_seal(&config, SealRequest::NewKey, next_root.as_ref(), Some(people)).await?;
             (config, keys.root, keys.challenge) = (prepared.config, next_root.as_ref(), prepared.challenge.as_ref());
