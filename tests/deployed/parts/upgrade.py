@@ -43,8 +43,7 @@ def check_node(site: Production, node: Machine) -> None:
     node.run(f"export VAULT_ADDR=https://{node.name}.internal:8200 VAULT_CACERT=$PWD/ca.crt VAULT_TOKEN={token}")
     unpack, list_mounts, diagnose = block("upgrade", "upgrade-check").split("\n", 2)
     node.run(unpack)
-    # The connection does not verify TLS.
-    expect("database/config/main", node.refusal(list_mounts))
+    expect("No mount is affected", node.run(list_mounts))
     # Exit code 2 stands for warnings, such as those about a small machine.
     expect("spare", node.run(f"{diagnose.strip()} || [ $? = 2 ]"))
 
@@ -73,7 +72,7 @@ def generate_root(site: Production) -> None:
 def each_seal_unseals(site: Production) -> None:
     without_kms, without_key, _ = site.active_last()
     without_kms.run("sudo ip rule add dport 4566 prohibit")
-    without_key.run("sudo sed -i /^SEAL_KEY=/d /etc/vault.d/vault.env")
+    without_key.run("sudo sed -i s/^SEAL_KEY=.*/SEAL_KEY=$(openssl rand -hex 32)/ /etc/vault.d/vault.env")
     for node in (without_kms, without_key):
         node.run("sudo systemctl restart holdfast")
         site.wait_until_healthy()
