@@ -91,6 +91,8 @@ enum Change {
 struct User {
     id: String,
     keys: Vec<String>,
+    /// Whether it has no space for another key, unless an active one is deleted.
+    is_full: bool,
 }
 
 pub(super) fn storage_key(name: &str) -> String {
@@ -147,9 +149,16 @@ pub(super) async fn write(mut call: Call<'_>, name: &str) -> Result<Effect> {
     let username = username.ok_or_else(|| Error::invalid("missing \"username\" parameter"))?;
     let period = period.ok_or_else(|| Error::invalid("missing \"rotation_period\" parameter"))?;
     let Some(user) = call.told else { return Ok(Question::DescribeUser(username).into()) };
-    let User { id, keys } = decode(user)?;
+    let User { id, keys, is_full } = decode(user)?;
     if let Some(other) = record::get::<String>(call.txn, &user_key(&id)).await? {
         return Err(Error::field("username", &format!("this user has the static role {other:?} already")));
+    }
+    // This comes last: one of the keys may be that of a role that was created meanwhile.
+    if is_full {
+        return Err(Error::field(
+            "username",
+            &format!("AWS allows two keys for a user, and programs may use both of {keys:?}: delete or deactivate one"),
+        ));
     }
     record::put(call.txn, &user_key(&id), &name);
     let role = StaticRole { username, user_id: id, period, deletable_keys: keys, ..StaticRole::default() };
@@ -217,13 +226,8 @@ pub(super) async fn describe_user(name: &str, outside: &mut ExternalContext<'_>)
     let aws = Connection::open(outside).await?;
     let id = fetch_user_id(name, &aws).await?;
     let keys: Vec<String> = list_keys_to_rotate(name, &aws, outside).await?.into_iter().map(|key| key.id).collect();
-    if keys.len() >= KEYS_MAX && aws.list_inactive_keys(name).await?.is_empty() {
-        return Err(Error::field(
-            "username",
-            &format!("AWS allows two keys for a user, and programs may use both of {keys:?}: delete or deactivate one"),
-        ));
-    }
-    Ok(json!(User { id, keys }))
+    let is_full = keys.len() >= KEYS_MAX && aws.list_inactive_keys(name).await?.is_empty();
+    Ok(json!(User { id, keys, is_full }))
 }
 
 async fn list_keys_to_rotate(
