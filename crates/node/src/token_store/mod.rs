@@ -206,6 +206,7 @@ pub async fn list_expired(
 mod tests {
     use super::*;
     use holdfast_raft::barrier::testing::Store;
+    use holdfast_raft::command::Outcome;
 
     const SALT: Salt = Salt([7; 32]);
     const PARENT: Hash = [1; 32];
@@ -245,6 +246,22 @@ mod tests {
         let left = store.keys().await;
         assert_eq!(left[..2], [keys::token(&PARENT), keys::accessor(&SALT.hash("p"))]);
         assert!(matches!(&left[2..], [by_path] if by_path.ends_with(&PARENT)), "{left:?}");
+    }
+
+    #[tokio::test]
+    async fn indexing_old_tokens_conflicts_with_a_removal_but_not_with_a_renewal() {
+        for is_removed in [false, true] {
+            let mut store = store_with_token_tree().await;
+            let (mut job, mut request) = (store.begin(), store.begin());
+            assert!(path_index::add_old_tokens(&mut job, &SALT, 9).await.unwrap());
+            let old = get(&mut request, &CHILD).await.unwrap().unwrap();
+            match is_removed {
+                true => remove_record(&mut request, &SALT, &CHILD, &old),
+                false => update(&mut request, &CHILD, &old, &Entry { expires: Some(UnixTime(90)), ..old.clone() }),
+            }
+            store.commit(request).await;
+            assert_eq!(matches!(store.commit(job).await, Outcome::Conflict { .. }), is_removed);
+        }
     }
 
     #[tokio::test]

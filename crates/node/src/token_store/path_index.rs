@@ -2,7 +2,7 @@
 //!
 //! A key has the namespace, a code for each part of the path, and the token's hash. Storage keys are not encrypted, so a code
 //! is an HMAC: first of the part in lower case, because users' names ignore case, and then of its spelling. The index only
-//! names candidates, and its readers check the records. A key may outlive its token.
+//! names candidates, and its readers check the records.
 
 use bytes::Bytes;
 
@@ -101,12 +101,19 @@ pub async fn add_old_tokens(txn: &mut BarrierTxn, salt: &Salt, page: usize) -> R
         Some(last) => schema::key_after(&last),
         None => all.to_vec(),
     };
-    // Requests change tokens all the time, but never their paths. So the pages stay out of the read set.
-    let tokens = txn.scan_untracked(&from, &schema::prefix_end(&all), page).await?;
+    // Requests change tokens all the time, but never their paths. So the commit checks only the keys of their accessors,
+    // which end with them.
+    let (tokens, mut found) = (txn.scan_untracked(&from, &schema::prefix_end(&all), page).await?, Vec::new());
     for (stored, record) in &tokens {
         let entry = Entry::decode(stored, record)?;
         if let Some(hash) = keys::parse_token(stored).filter(|_| !entry.orphaning) {
-            txn.put(key(salt, &hash, &entry), b"");
+            found.push((hash, keys::accessor(&salt.hash(&entry.accessor)), key(salt, &hash, &entry)));
+        }
+    }
+    txn.prefetch(found.iter().map(|(_, accessor, _)| accessor.clone()).collect()).await?;
+    for (hash, accessor, key) in found {
+        if txn.get(&accessor).await?.is_some() || super::get(txn, &hash).await?.is_some() {
+            txn.put(key, b"");
         }
     }
     txn.raw_txn().require_cluster_version(CLUSTER_VERSION);
