@@ -41,6 +41,8 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             (SEAL, share) => share.name == "share" && evidence.sites.site_of_name(share.text_field("node")) == site,
             // Without recovery shares, a restart lifts the seal.
             ("world", change) if change.name == "start" => answer.text_field("shares") == "0",
+            // The advice for a removed node empties the only disk with a seal that was never committed.
+            ("world", _) if !is_committed && event.text == format!("wipe {}", answer.text_field("node")) => true,
             _ => event.is_step_of(&LOSSES),
         };
         let lifted_ns = evidence.events[at..].iter().find(may_lift).map_or(u64::MAX, |event| event.ns);
@@ -93,6 +95,19 @@ mod tests {
         assert!(passes_check(true, 0, get(0, (8, 12), 1, 1)) && passes_check(true, 0, get(0, (19, 21), 1, 1)));
         assert!(passes_check(true, 0, unanswered_put(0, 1, 11)));
         assert!(passes_check(true, 3, get(0, (11, 12), 1, 1)), "a seal stays in its cluster");
+    }
+
+    #[test]
+    fn an_uncommitted_seal_ends_with_the_disk_of_its_node() {
+        let passes = |first: &str, wipe: &str| {
+            let lines = [(9, SEAL, first), (10, SEAL, "answer node=n1 unconfirmed=n2,n3"), (11, "world", wipe)];
+            let events =
+                lines.map(|(ns, kind, text)| Event { ns, node: "load".into(), kind, text: text.into() }).into();
+            let ops = vec![KvOp { node: 0, ..get(0, (12, 13), 1, 1) }];
+            check(&Evidence { events, ops, sites: SiteLayout { main: 3, dr: 0, dr2: 0 }, ..Evidence::default() })
+                .is_empty()
+        };
+        assert!(passes("request", "wipe n1") && !passes("request", "wipe n2") && !passes("committed", "wipe n1"));
     }
 
     #[test]

@@ -169,6 +169,7 @@ pub(super) const ACME: &[Field] = &[
     Field::new("eab_policy", FieldKind::Text, "Which accounts need an external account binding.")
         .main()
         .one_of(&["not-required", "new-account-required", "always-required"])
+        .in_any_case()
         .defaults_to("not-required"),
     Field::new("max_ttl", FieldKind::Duration, "Maximum validity of certificates.").defaults_to("2160h"),
     Field::new(

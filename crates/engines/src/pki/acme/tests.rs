@@ -251,7 +251,7 @@ fn requests_with_bad_signatures_are_refused() {
 
 #[test]
 fn accounts_need_a_binding_if_settings_require_it() {
-    let mut mount = mount(json!({ "eab_policy": "always-required" }));
+    let mut mount = mount(json!({ "eab_policy": "Always-Required" }));
     let mut client = Client::new("");
     assert_eq!(client.new_account(&mut mount, json!({})).problem_type(), "externalAccountRequired");
     let secret = mount.update("acme/new-eab", json!({})).expect("a secret").data.expect("data");
