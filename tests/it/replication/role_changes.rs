@@ -7,6 +7,7 @@ use holdfast_backend::logical::{Error, Operation, Response};
 use holdfast_base::limits::Limits;
 use holdfast_base::records::codec;
 use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::runtime::Runtime;
 use holdfast_config::address::HostPort;
 use holdfast_raft::barrier::{Keyring, RootKey};
 use holdfast_raft::version::{KNOWN, OLDEST};
@@ -379,6 +380,16 @@ async fn the_first_keys_of_a_secondary_decrypt_no_stored_root_key_of_its_primary
     let keyring = a.node.core().raft.state().get(&key).await.expect("the state").expect("a keyring");
     assert!(Keyring::decrypt(&opened, &codec::decode(&key, &keyring.value).expect("a record")).is_err());
     b.until_in_step_with(&a).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_non_voter_does_not_stop_the_first_copy() {
+    let ((a, b), data) = (tokio::join!(Site::start(), Site::start()), tempfile::tempdir().expect("a directory"));
+    let non_voter = b.node.start_non_voter_on(Runtime::real(), "dead", data.path()).await;
+    std::sync::Arc::into_inner(non_voter).expect("the only user").node.shutdown().await;
+    a.dr("primary/enable", json!({})).await.expect("a primary");
+    let b = b.follow(&a, "b").await;
+    assert_eq!(b.node.core().raft.members().len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -53,7 +53,9 @@ pub(crate) async fn offer_root_key(node: &Node, root: plain::RootKey) -> Result<
     let members = node.raft.other_key_holders();
     let deliveries =
         join_all(members.into_keys().map(|member| tokio::time::timeout(OFFER_WAIT, deliver(member)))).await;
-    match node.raft.is_alone() || deliveries.iter().any(|delivery| delivery.is_ok()) {
+    let own = node.raft.identity().incarnation();
+    let is_only_voter = node.raft.members().iter().all(|member| member.incarnation == own || !member.voter);
+    match is_only_voter || deliveries.iter().any(|delivery| delivery.is_ok()) {
         true => Ok(()),
         false => Err(Error::Unavailable("no other node has got the new root key, so nothing was changed".into())),
     }
