@@ -190,6 +190,8 @@ impl Maria {
         let common = [
             "--no-defaults".to_string(),
             format!("--datadir={}/data", folder.path().display()),
+            // A server that starts deletes all temporary tables in this folder, also those of other servers.
+            format!("--tmpdir={}", folder.path().display()),
             format!("--user={}", String::from_utf8_lossy(&user).trim()),
         ];
         let made = Command::new(installer).args(&common).arg(install_option).output().expect(installer);

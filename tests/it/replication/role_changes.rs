@@ -385,8 +385,7 @@ async fn the_first_keys_of_a_secondary_decrypt_no_stored_root_key_of_its_primary
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_non_voter_does_not_stop_the_first_copy() {
     let ((a, b), data) = (tokio::join!(Site::start(), Site::start()), tempfile::tempdir().expect("a directory"));
-    let non_voter = b.node.start_non_voter_on(Runtime::real(), "dead", data.path()).await;
-    std::sync::Arc::into_inner(non_voter).expect("the only user").node.shutdown().await;
+    b.node.start_non_voter_on(Runtime::real(), "dead", data.path()).await.stop().await;
     a.dr("primary/enable", json!({})).await.expect("a primary");
     let b = b.follow(&a, "b").await;
     assert_eq!(b.node.core().raft.members().len(), 2);

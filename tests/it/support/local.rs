@@ -116,6 +116,10 @@ impl LocalNode {
         Arc::new(standby)
     }
 
+    pub async fn stop(self: Arc<LocalNode>) {
+        Arc::into_inner(self).expect("nobody else has the node").node.shutdown().await;
+    }
+
     /// Starts a node with a data directory again, as a program that supports the next cluster version, and unseals it.
     pub async fn upgrade(self: Arc<LocalNode>) -> Arc<LocalNode> {
         self.restart_with(|tuning| tuning.knows += 1).await
