@@ -24,6 +24,10 @@ use holdfast_base::telemetry::LogThrottle;
 /// connected.
 const UNFIT_PATIENCE: u32 = 6;
 
+/// Time for which a leader stays if neither it nor another node can audit. The next one may fail too, and health checks pass
+/// until it has noticed that. So they need this time to see the outage.
+const AUDITLESS_STAY: Duration = Duration::from_secs(2);
+
 /// Number of different waits before an unfit node's election, one heartbeat apart.
 const TURNS: u64 = 12;
 
@@ -221,7 +225,7 @@ impl Raft {
     /// node stops.
     pub async fn manage_leadership(self) {
         let timing = self.inner().options.timing;
-        let (mut leaderless, mut stalled) = (Duration::ZERO, Duration::ZERO);
+        let (mut leaderless, mut stalled, mut auditless) = (Duration::ZERO, Duration::ZERO, Duration::ZERO);
         let mut turn = self.election_jitter();
         let mut silences = LeaderSilences::default();
         let stood = LogThrottle::default();
@@ -237,12 +241,15 @@ impl Raft {
             self.report_condition(NodeCondition::DiskStuck, is_state_stuck || self.is_log_stuck());
             self.transport().set_further_conditions(crate::own_conditions::further(&self));
             self.transport().set_leader(self.leader().filter(|_| self.has_leader()));
+            let has_no_audit = self.is_leader() && self.transport().conditions().contains(NodeCondition::NoAudit);
+            auditless = if has_no_audit { auditless + timing.heartbeat } else { Duration::ZERO };
             if self.is_leader() {
                 leaderless = Duration::ZERO;
                 // openraft lets a leader continue after its demotion.
                 let rank = if self.is_voter() { self.own_conditions().rank() } else { Rank::Never };
                 plant!("keep-leadership", continue);
-                if rank > Rank::Sound {
+                let stays = has_no_audit && auditless < AUDITLESS_STAY && self.has_auditless_peer();
+                if rank > Rank::Sound && !stays {
                     self.hand_over_if_possible(rank).await;
                 }
             } else if !self.stands_at_once()

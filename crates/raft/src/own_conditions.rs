@@ -46,6 +46,10 @@ impl Raft {
         further(self).union(unfit(self, is_sealed, has_no_audit))
     }
 
+    pub fn has_auditless_peer(&self) -> bool {
+        self.transport().peers().iter().any(|peer| peer.connected && peer.has(NodeCondition::NoAudit))
+    }
+
     /// Returns the last known conditions of any member.
     pub fn member_conditions(&self, member: Incarnation) -> Conditions {
         if member == self.identity().incarnation() {

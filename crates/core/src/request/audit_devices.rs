@@ -317,11 +317,12 @@ impl Core {
     }
 
     /// Returns whether this node can write audit entries, which an active node must. Failures shorter than
-    /// [`ABLE_PAUSE`] do not count.
+    /// [`ABLE_PAUSE`] do not count, unless another node cannot audit either.
     pub(crate) async fn can_audit(&self) -> bool {
         self.refresh_audit_devices().await;
         let (now, able) = (self.runtime.clock.boot(), self.auditing.broker.can_audit());
-        let is_proven = !able && self.auditing.broker.are_devices_late();
+        // If their common collector hangs, each successor would otherwise add its pause to the time of passing health checks.
+        let is_proven = !able && (self.auditing.broker.are_devices_late() || self.raft.has_auditless_peer());
         let mut own = self.auditing.lock_state();
         if able == own.can_audit {
             own.contradicted_since = None;
