@@ -266,6 +266,7 @@ impl Replication {
             grant: self.own_grant()?,
             root_key: key.encrypt(entropy, b"root key", root.key().danger_expose()),
         };
+        // Both keys are encrypted on their own, because the buffers of the reply are not wiped.
         let encrypted_voucher = key.encrypt(entropy, b"voucher", voucher.key().danger_expose());
         Ok(key.encrypt(entropy, &proven, &encode(&(welcome, encrypted_voucher, voucher.wrap_under(&keyring, entropy)))))
     }

@@ -53,8 +53,7 @@ pub(crate) async fn offer_root_key(node: &Node, root: plain::RootKey) -> Result<
     let members = node.raft.other_key_holders();
     let deliveries =
         join_all(members.into_keys().map(|member| tokio::time::timeout(OFFER_WAIT, deliver(member)))).await;
-    let own = node.raft.identity().incarnation();
-    let is_only_voter = node.raft.members().iter().all(|member| member.incarnation == own || !member.voter);
+    let is_only_voter = node.raft.sole_voter() == Some(node.raft.identity().incarnation());
     match is_only_voter || deliveries.iter().any(|delivery| delivery.is_ok()) {
         true => Ok(()),
         false => Err(Error::Unavailable("no other node has got the new root key, so nothing was changed".into())),
