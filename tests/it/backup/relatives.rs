@@ -271,8 +271,6 @@ fn the_snapshot_of_a_clone_needs_force() {
 #[test]
 fn of_two_recovered_nodes_only_one_serves() {
     let mut cluster = Cluster::start_ready(3);
-    // The commit of the mount has needed only one standby.
-    assert!(cluster.put(1, "known", "a") && cluster.read(1, "known").is_some());
     cluster.nodes.iter_mut().for_each(Node::kill);
     for node in 0..2 {
         run_raft_recover(&cluster.nodes[node]);

@@ -79,6 +79,12 @@ impl Cluster {
         cluster.unseal_all();
         cluster.wait_for_voters(count);
         cluster.active().http("POST", "sys/mounts/secret", &cluster.root, &kv2_mount_body()).ok();
+        // The commit has needed only a quorum, and a test may kill any node next.
+        let applied = |node: &Node| node.get("sys/leader", "").json()["raft_applied_index"].as_u64();
+        let mounted = applied(cluster.active()).expect("an index");
+        poll_until("each node has the mount", 30, || {
+            cluster.nodes.iter().all(|node| applied(node) >= Some(mounted)).then_some(())
+        });
         cluster
     }
 

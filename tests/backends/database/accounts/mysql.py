@@ -55,6 +55,8 @@ class MysqlFamily(Database):
 
     def start(self) -> None:
         common = ["--no-defaults", f"--datadir={self.folder}/data", "--user=root", "--innodb-flush-log-at-trx-commit=0"]
+        # A server that starts deletes all temporary tables in its folder, also those of other servers.
+        common.append(f"--tmpdir={self.folder}")
         subprocess.run([self.installer, *common, self.install_option], check=True, capture_output=True)
         network = ["--bind-address=127.0.0.1", f"--socket={self.folder}/socket", "--skip-name-resolve", "--loose-mysqlx=OFF"]
         self.spawn([self.server, *common, *network, "--skip-log-bin", "--max-connections=900"])
