@@ -317,12 +317,13 @@ impl Core {
     }
 
     /// Returns whether this node can write audit entries, which an active node must. Failures shorter than
-    /// [`ABLE_PAUSE`] do not count, unless another node cannot audit either.
+    /// [`ABLE_PAUSE`] do not count, unless the devices hang.
     pub(crate) async fn can_audit(&self) -> bool {
         self.refresh_audit_devices().await;
         let (now, able) = (self.runtime.clock.boot(), self.auditing.broker.can_audit());
         // If their common collector hangs, each successor would otherwise add its pause to the time of passing health checks.
-        let is_proven = !able && (self.auditing.broker.are_devices_late() || self.raft.has_auditless_peer());
+        let deadlines = || if self.raft.has_auditless_peer() { 1 } else { 2 };
+        let is_proven = !able && self.auditing.broker.have_devices_missed(deadlines());
         let mut own = self.auditing.lock_state();
         if able == own.can_audit {
             own.contradicted_since = None;

@@ -427,12 +427,12 @@ impl Broker {
         Arc::clone(&self.devices.read())
     }
 
-    /// Returns whether each unfiltered device has missed two deadlines in a row. Requests have then failed for seconds, although
-    /// the end of the first write has counted as a recovery.
-    pub fn are_devices_late(&self) -> bool {
+    /// Returns whether each unfiltered device has missed this number of deadlines in a row. Requests have then failed for seconds,
+    /// although the end of a late write has counted as a recovery.
+    pub fn have_devices_missed(&self, deadlines: u32) -> bool {
         let devices = self.devices();
         let is_needed = |device: &Device| device.options.choice.covers_all_entries() && has_vote(&devices, device);
-        devices.iter().all(|device| !is_needed(device) || device.is_late_again())
+        devices.iter().all(|device| !is_needed(device) || device.missed_deadlines() >= deadlines)
     }
 }
 

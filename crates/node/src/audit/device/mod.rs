@@ -205,8 +205,8 @@ impl Device {
         self.shared.lock().failure.is_none()
     }
 
-    pub(super) fn is_late_again(&self) -> bool {
-        self.shared.lock().is_late_again
+    pub(super) fn missed_deadlines(&self) -> u32 {
+        self.shared.lock().missed_deadlines
     }
 
     pub(super) fn health(&self) -> DeviceHealth {

@@ -153,8 +153,8 @@ pub(super) struct Queue {
     pub missed_total: u64,
     /// Why the device does not accept entries now.
     pub failure: Option<String>,
-    /// Whether the failure is a timeout right after a write that had ended too late.
-    pub is_late_again: bool,
+    /// Number of writes in a row that have missed their deadline, if the failure is such a timeout.
+    pub missed_deadlines: u32,
     pub reopen: bool,
     /// Number of checks that callers have asked for, and the last one that is done.
     pub checks_asked: u64,
@@ -266,7 +266,7 @@ impl DeviceState {
 
     pub(super) fn mark_recovered(&self) {
         let mut queue = self.lock();
-        queue.is_late_again = false;
+        queue.missed_deadlines = 0;
         if queue.failure.take().is_some() {
             tracing::info!(device = self.path, "the audit device accepts entries again");
         }

@@ -154,7 +154,7 @@ impl Writer {
                     None => {
                         self.shared.metrics.add(Metric::AuditWriteFailures, 1);
                         self.shared.mark_failed(self.timeout_message.clone());
-                        self.shared.lock().is_late_again = earlier_late_writes > 0;
+                        self.shared.lock().missed_deadlines = earlier_late_writes.saturating_add(1);
                         for line in &mut batch {
                             line.ack = None;
                         }
