@@ -129,12 +129,13 @@ pub(super) fn plan_second_factor(params: &PlanParams) -> RequestPlan {
     RequestPlan { set_up, actions, probes, ..RequestPlan::default() }
 }
 
-/// Codes of the server's own OpenID provider. An access token survives rotations of its key, but needs an enabled entity.
-/// A code ends with the token that has asked for it.
+/// Codes of the server's own OpenID provider. An access token survives rotations of its client's key, but needs an enabled
+/// entity, and ends with the key of batch tokens. A code ends with the token that has asked for it.
 pub(super) fn plan_oidc_codes(params: &PlanParams) -> RequestPlan {
     /// The cells before this one are the unused codes.
     const DISABLED: usize = 3;
     const REVOKED: usize = 4;
+    const ISSUED: usize = 5;
     let (name, redirect, verifier) = (&params.name, "https://app.test/", "v".repeat(43));
     let [key, client, provider] = ["key", "client", "provider"].map(|kind| format!("identity/oidc/{kind}/{name}"));
     let mut set_up = create_user(name);
@@ -160,10 +161,14 @@ pub(super) fn plan_oidc_codes(params: &PlanParams) -> RequestPlan {
             // A refusal also uses the code up.
             let is_valid = cells.has_value(code);
             cells.set(code, 0);
+            if is_valid && code == 0 {
+                cells.set(ISSUED, cells.call_order().0);
+            }
             require(is_valid && is_proven && !cells.has_value(DISABLED) && !cells.has_value(REVOKED), 400)
         })
     };
     set_up.push(exchange(0, "<secret>", &verifier).capture("access", "/access_token"));
+    let rotations = params.batch_key_rotations.clone();
     let (code, disabled) = (params.part % DISABLED, params.serial % 2);
     let actions = vec![
         exchange(code, "<secret>", &verifier),
@@ -174,9 +179,12 @@ pub(super) fn plan_oidc_codes(params: &PlanParams) -> RequestPlan {
         post("auth/token/revoke", json!({ "token": "<token>" })).sets_cell(REVOKED, 1),
     ];
     let probes = vec![
-        get(format!("{provider}/userinfo"))
-            .with_token("<access>")
-            .with_model(|cells| require(!cells.has_value(DISABLED), 401)),
+        get(format!("{provider}/userinfo")).with_token("<access>").with_model(move |cells| {
+            if rotations.may_be_between(cells.get(ISSUED), cells.call_order().1) {
+                require(cells.branch_both_ways(), 401)?;
+            }
+            require(!cells.has_value(DISABLED), 401)
+        }),
         exchange(code, "wrong", &verifier).with_model(|_| Err(401)),
     ];
     RequestPlan { set_up, actions, probes, ..RequestPlan::default() }
