@@ -72,6 +72,10 @@ const fn optional_kind(name: &'static str, plan: fn(&PlanParams) -> RequestPlan)
     ObjectKind { is_default: false, ..object_kind(name, 1, 1, plan) }
 }
 
+const fn held_kind(name: &'static str, plan: fn(&PlanParams) -> RequestPlan) -> ObjectKind {
+    ObjectKind { is_held_by_restore: true, ..optional_kind(name, plan) }
+}
+
 pub static KINDS: &[ObjectKind] = &[
     object_kind("token", 8, 1, tokens::plan_token_tree),
     object_kind("token-family", 1, 1, token_lifetimes::plan_token_family),
@@ -130,13 +134,13 @@ pub static KINDS: &[ObjectKind] = &[
     ObjectKind { variants: mount_records::RECORDS.len(), ..optional_kind("mount-record", mount_records::plan_record) },
     ObjectKind { variants: 2, ..optional_kind("pki-tidy", jobs::plan_pki_tidy) },
     ObjectKind { variants: 2, ..optional_kind("expiring-crl", expiry::plan_expiring_crl) },
-    optional_kind("aws-deleted-role", expiry::plan_deleted_static_role),
-    ObjectKind { is_held_by_restore: true, ..optional_kind("due-key", jobs::plan_due_keys) },
+    held_kind("aws-deleted-role", expiry::plan_deleted_static_role),
+    held_kind("due-key", jobs::plan_due_keys),
     optional_kind("fetched-crl", jobs::plan_fetched_crl),
     ObjectKind { variants: 2, ..optional_kind("lockout", jobs::plan_lockout) },
-    ObjectKind { variants: 2, ..optional_kind("aws-root-key", jobs::plan_aws_root_key) },
-    ObjectKind { variants: 2, ..optional_kind("aws-static-key", jobs::plan_aws_static_key) },
-    ObjectKind { variants: 2, ..optional_kind("cloud-root-key", jobs::plan_cloud_root_key) },
+    ObjectKind { variants: 2, ..held_kind("aws-root-key", jobs::plan_aws_root_key) },
+    ObjectKind { variants: 2, ..held_kind("aws-static-key", jobs::plan_aws_static_key) },
+    ObjectKind { variants: 2, ..held_kind("cloud-root-key", jobs::plan_cloud_root_key) },
     optional_kind("aws-session", connections::plan_aws_session),
     optional_kind("connection", connections::plan_connection),
     optional_kind("intermediate-ca", authorities::plan_intermediate),
