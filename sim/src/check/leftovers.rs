@@ -28,6 +28,12 @@ pub(crate) fn awaits_rollback(snapshot: &[u8]) -> bool {
     read_keys(snapshot).is_ok_and(|keys| has_intent_of_disabled_mount(&keys))
 }
 
+/// Returns whether a disabled mount has yet to delete its keys in other services.
+#[cfg(not(madsim))]
+pub(crate) fn awaits_closing(snapshot: &[u8]) -> bool {
+    read_keys(snapshot).is_ok_and(|keys| keys.iter().any(|key| key.ends_with(b"closing-mark")))
+}
+
 fn read_keys(snapshot: &[u8]) -> Result<BTreeSet<Vec<u8>>, String> {
     let (mut reader, mut pairs, mut keys) = (Reader::default(), PairReader::default(), BTreeSet::new());
     for part in reader.push(snapshot).map_err(|error| error.to_string())? {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{Driver, StepResult, api::PAUSE};
 use crate::base::outcome::Violation;
-use crate::check::support::restores::{RESTORED, SAVED};
+use crate::check::support::restores::{HOLD, RESTORED, SAVED, restore_times_ns};
 use crate::check::{CLUSTER_DISCARDED, NEW_CLUSTER, leftovers};
 use crate::cluster::{ClusterChange, ProcessStatus, node_name};
 use crate::services::bucket;
@@ -84,6 +84,7 @@ impl Driver {
     pub(super) async fn expect_no_orphan_records(&self) -> StepResult {
         let began = tokio::time::Instant::now();
         let mut end = began + WITHIN;
+        let is_restored = self.cluster.trace().with_events(|events| restore_times_ns(events).next().is_some());
         loop {
             let snapshot = self.download_snapshot(self.members()[0], end).await?;
             let found = leftovers::find_orphan_records(&snapshot)
@@ -92,8 +93,11 @@ impl Driver {
                 return Ok(());
             }
             // The server repeats a rollback when the unanswered request can no longer take effect.
-            if began.elapsed() < OUTSIDE_EFFECT && leftovers::awaits_rollback(&snapshot) {
-                // That time is longer than most scenarios.
+            let awaits_rollback = began.elapsed() < OUTSIDE_EFFECT && leftovers::awaits_rollback(&snapshot);
+            // During the pause after a restore, it deletes no key that an undo would need.
+            let is_held = is_restored && began.elapsed() < HOLD && leftovers::awaits_closing(&snapshot);
+            if awaits_rollback || is_held {
+                // Both times are longer than most scenarios.
                 let pause = Duration::from_secs(10);
                 self.cluster.extend_time_limit(pause);
                 tokio::time::sleep(pause).await;

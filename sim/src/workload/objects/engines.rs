@@ -56,7 +56,7 @@ pub(super) fn plan_transit_keys(scene: &PlanParams) -> RequestPlan {
 pub(super) fn plan_static_role(scene: &PlanParams) -> RequestPlan {
     /// The serial number in the role's statement.
     const STATEMENT: usize = 0;
-    let (name, serial) = (&scene.name, scene.serial);
+    let (name, serial, is_rewound) = (&scene.name, scene.serial, scene.is_rewound);
     let path = format!("database/static-roles/{name}");
     let statement = format!("ALTER ROLE \"{{{{name}}}}\" PASSWORD '{{{{password}}}}' CONNECTION LIMIT {serial}");
     let role = json!({ "db_name": "main", "username": name, "rotation_period": 5, "rotation_statements": [statement] });
@@ -65,7 +65,10 @@ pub(super) fn plan_static_role(scene: &PlanParams) -> RequestPlan {
         get(&path)
             .check_number_at("/data/rotation_statements")
             .with_model(|cells| cells.expect_cell_or_refusal(STATEMENT, 404)),
-        get(format!("database/static-creds/{name}")).with_model(|cells| require(cells.has_value(STATEMENT), 400)),
+        get(format!("database/static-creds/{name}")).with_model(move |cells| {
+            // The server withholds a restored password that it has replaced since the snapshot.
+            require(cells.has_value(STATEMENT) && (!is_rewound || cells.branch_both_ways()), 400)
+        }),
     ];
     let acts = vec![write.clone(), post(format!("database/rotate-role/{name}"), json!({}))];
     RequestPlan { set_up: vec![write], actions: acts, probes, clean_up: vec![delete(path)], ..RequestPlan::default() }

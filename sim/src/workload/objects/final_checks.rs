@@ -1,6 +1,7 @@
 //! The finale of the load on objects. On the healed cluster each object is read until its background work is done, and
 //! must then answer one more act.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -38,6 +39,7 @@ impl ObjectWorkload {
         let were_well = load.cluster.accounts().is_none_or(|accounts| accounts.outages().is_empty());
         let end = Instant::now() + if were_well { JOBS_WITHIN_IF_WELL } else { JOBS_WITHIN };
         let (objects, rewind) = (lock(&load.objects).clone(), load.cluster.trace().with_events(Rewind::from_events));
+        load.is_rewound.store(rewind.is_some(), Ordering::Relaxed);
         // The pause counts only the time with an active node, which the faults may have prevented until now.
         let is_restored = load.cluster.trace().with_events(|events| restore_times_ns(events).next().is_some());
         let end_after_hold = if is_restored { end + HOLD } else { end };

@@ -214,6 +214,8 @@ pub(super) struct PlanParams {
     /// Whether a KMS unseals the cluster; `None` if that may change during the run.
     pub has_kms: Option<bool>,
     pub batch_key_rotations: BatchKeyRotations,
+    /// Whether this is the finale of a run that has lost data on purpose.
+    pub is_rewound: bool,
     /// Wall clock of the clients, in seconds.
     pub now: i64,
 }

@@ -97,6 +97,8 @@ struct WorkloadInner {
     /// Counts the starts and ends of calls, and gives the serial numbers.
     counter: AtomicU64,
     stop: AtomicBool,
+    /// See [`PlanParams::is_rewound`].
+    is_rewound: AtomicBool,
 }
 
 /// The object of a round.
@@ -127,7 +129,7 @@ impl ObjectWorkload {
     /// Creates the load. `root` is the root token. `has_kms` says whether a KMS unseals the cluster, if that cannot
     /// change.
     pub fn new(hands: ClusterHandle, shape: ObjectsConfig, root: &str, has_kms: Option<bool>) -> ObjectWorkload {
-        let (objects, taken, idle, counter, stop) = Default::default();
+        let (objects, taken, idle, counter, stop, is_rewound) = Default::default();
         ObjectWorkload(Arc::new(WorkloadInner {
             clock: hands.new_client().clock(),
             cluster: hands,
@@ -140,6 +142,7 @@ impl ObjectWorkload {
             batch_key_rotations: BatchKeyRotations::default(),
             counter,
             stop,
+            is_rewound,
         }))
     }
 
@@ -218,6 +221,7 @@ impl WorkloadInner {
                 part: 0,
                 has_kms: self.has_kms,
                 batch_key_rotations: self.batch_key_rotations.clone(),
+                is_rewound: false,
                 now: 0,
             },
             captured_values: Mutex::default(),
@@ -231,7 +235,8 @@ impl WorkloadInner {
     fn build_plan(&self, object: &Object, part: usize) -> RequestPlan {
         // The random bit keeps the value of a serial number apart from the number of calls.
         let serial = 1_000_000 + 2 * self.next_serial() + object.draw.number_below(2);
-        let params = PlanParams { serial, part, now: self.clock.now().seconds(), ..object.plan_params.clone() };
+        let (is_rewound, now) = (self.is_rewound.load(Ordering::Relaxed), self.clock.now().seconds());
+        let params = PlanParams { serial, part, is_rewound, now, ..object.plan_params.clone() };
         let plan = (object.kind.plan)(&params);
         if params.is_in_child { namespaces::move_into_child(plan, &params) } else { plan }
     }
@@ -485,6 +490,7 @@ pub(crate) fn planned_requests(names: &[&str]) -> BTreeSet<(String, String, Stri
                 part,
                 has_kms: None,
                 batch_key_rotations: BatchKeyRotations::default(),
+                is_rewound: false,
                 now: 0,
             });
             let requests = [plan.set_up, plan.actions, plan.probes, plan.clean_up].concat();
