@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::issuers::create_ca;
-use super::jobs::configure_aws;
+use super::jobs::{configure_aws, write_aws_static_role};
 use super::kinds::{LONG, PlanParams, RequestPlan};
 use super::request::{delete, get, list, mount, post};
 
@@ -45,7 +45,7 @@ pub(super) fn plan_deleted_static_role(params: &PlanParams) -> RequestPlan {
     let set_up = vec![
         mount(name, "aws"),
         configure_aws(&format!("{name}/config/root"), name),
-        post(&role, json!({ "username": user, "rotation_period": LONG.as_secs() })),
+        write_aws_static_role(&role, &user, LONG.as_secs()),
         get(format!("{name}/static-creds/app")).capture("key", "/data/access_key").sets_cell(ROLE, 1),
     ];
     let listed = list(&format!("{name}/static-roles"), "app").check_with(move |answer| {

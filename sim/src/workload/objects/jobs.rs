@@ -230,14 +230,32 @@ fn build_rotation_plan(set_up: Vec<Request>, folder: &str, read: Request) -> Req
     RequestPlan { set_up, actions: vec![rotate], probes: vec![read], ..RequestPlan::default() }
 }
 
+/// Writes a static role of `aws`, and uses the cells 1 and 2. An interrupted creation may leave a key that nobody has, and the
+/// server then refuses the next one, because it cannot tell that key from an operator's.
+pub(super) fn write_aws_static_role(path: &str, user: &str, period: u64) -> Request {
+    const CREATED: usize = 1;
+    const LOST_KEY: usize = 2;
+    let write = post(path, json!({ "username": user, "rotation_period": period }));
+    Request { acts_despite_503: true, ..write }.with_model(|cells| {
+        if !cells.has_value(CREATED) {
+            require(!cells.has_value(LOST_KEY) || cells.branch_both_ways(), 400)?;
+            if cells.branch_both_ways() {
+                cells.set(LOST_KEY, 1);
+                return Err(503);
+            }
+            cells.set(CREATED, 1);
+        }
+        Ok(())
+    })
+}
+
 /// A static role of `aws`. IAM always accepts its key, which is replaced after a minute. In the second variant the role
 /// is deleted, and its key with it.
 pub(super) fn plan_aws_static_key(params: &PlanParams) -> RequestPlan {
     const HAS_FIRST_KEY: usize = 0;
     let (name, user) = (&params.name, format!("{}-app", params.name));
     let (role, config) = (format!("{name}/static-roles/app"), format!("{name}/config/root"));
-    let (write, read) =
-        (post(&role, json!({ "username": user, "rotation_period": 60 })), get(format!("{name}/static-creds/app")));
+    let (write, read) = (write_aws_static_role(&role, &user, 60), get(format!("{name}/static-creds/app")));
     let first_read =
         read.clone().capture("key", "/data/access_key").with_effect(|cells| make_due(cells, HAS_FIRST_KEY));
     let mut set_up = vec![mount(name, "aws"), configure_aws(&config, name), write.clone(), first_read];

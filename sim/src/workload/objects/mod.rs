@@ -427,7 +427,7 @@ impl WorkloadInner {
             format_args!("{id} c{client}->{text} of {name} {reply:?} after {took}"),
         );
         // This status invites a retry, so the request must have had no effect, unless it has several commits.
-        if status == 503 && !reply.is_known() && request.completion.is_none() && !request.takes_use {
+        if status == 503 && !reply.is_known() && request.completion.is_none() && !request.acts_despite_503 {
             return None;
         }
         let (end, end_ns) = if reply.is_known() { (self.next_serial(), self.now_ns()) } else { (u64::MAX, u64::MAX) };

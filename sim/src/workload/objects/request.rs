@@ -41,8 +41,8 @@ pub struct Request {
     pub completion: Option<CallModel>,
     /// Whether the call starts the TTL of the round again.
     pub starts_ttl: bool,
-    /// Whether the call may take a use of its token, even if its status is 503.
-    pub takes_use: bool,
+    /// Whether a call with the status 503 may have an effect: it takes a use of its token, or leaves a key at a cloud.
+    pub acts_despite_503: bool,
     pub checked_value: CheckedValue,
     /// Names, and JSON pointers to their texts in the answer.
     pub captures: Vec<(&'static str, &'static str)>,
@@ -109,7 +109,7 @@ pub fn get(path: impl Into<String>) -> Request {
         model: CallModel::new(|_| Ok(())),
         completion: None,
         starts_ttl: false,
-        takes_use: false,
+        acts_despite_503: false,
         checked_value: CheckedValue::Nothing,
         captures: Vec::new(),
         protocol: Protocol::Plain,

@@ -115,7 +115,7 @@ pub(super) fn plan_expiring_token(scene: &PlanParams) -> RequestPlan {
 pub(super) fn plan_limited_use_token(scene: &PlanParams) -> RequestPlan {
     let uses = 2 + scene.part as u64 % 6;
     let using = |request: Request| {
-        Request { takes_use: true, ..request }.with_token(&scene.name).with_model(|cells| {
+        Request { acts_despite_503: true, ..request }.with_token(&scene.name).with_model(|cells| {
             cells.require_cell(TOKEN, 403)?;
             // The use has a commit of its own, and the token may expire after it.
             let is_still_valid = cells.has_value(TOKEN);
