@@ -10,7 +10,7 @@ use super::support::rewind::Rewind;
 use crate::base::outcome::Violation;
 use crate::base::trace::Event;
 use crate::check::support::failovers::PROMOTION;
-use crate::check::support::restores::{HOLD, restore_times_ns};
+use crate::check::support::restores::{HOLD, has_restore, restore_times_ns};
 use crate::history::SKEW;
 use crate::history::kv::KvOutcome;
 use crate::history::leases::{Account, LeaseCall, LeaseRecord, Outage};
@@ -62,7 +62,7 @@ fn has_whole_pause(events: &[Event]) -> bool {
         event.text.starts_with(PROMOTION)
             || event.is_step_of(&["roll-back", "recover-behind", "try-recover", "follow-advice"])
     };
-    restore_times_ns(events).next().is_some() && !events.iter().any(ends_pause)
+    has_restore(events) && !events.iter().any(ends_pause)
 }
 
 /// Returns the long times without an acknowledged write that end when the operator begins a repair. A cluster that is down

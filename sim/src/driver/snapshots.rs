@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{Driver, StepResult, api::PAUSE};
 use crate::base::outcome::Violation;
-use crate::check::support::restores::{HOLD, RESTORED, SAVED, restore_times_ns};
+use crate::check::support::restores::{HOLD, RESTORED, SAVED, has_restore};
 use crate::check::{CLUSTER_DISCARDED, NEW_CLUSTER, leftovers};
 use crate::cluster::{ClusterChange, ProcessStatus, node_name};
 use crate::services::bucket;
@@ -84,7 +84,7 @@ impl Driver {
     pub(super) async fn expect_no_orphan_records(&self) -> StepResult {
         let began = tokio::time::Instant::now();
         let mut end = began + WITHIN;
-        let is_restored = self.cluster.trace().with_events(|events| restore_times_ns(events).next().is_some());
+        let is_restored = self.cluster.trace().with_events(has_restore);
         loop {
             let snapshot = self.download_snapshot(self.members()[0], end).await?;
             let found = leftovers::find_orphan_records(&snapshot)

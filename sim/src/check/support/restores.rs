@@ -27,6 +27,10 @@ pub(crate) fn restore_times_ns(events: &[Event]) -> impl Iterator<Item = u64> {
     events.iter().filter(move |event| event.kind == "world" && is_restore(event)).map(|event| event.ns)
 }
 
+pub(crate) fn has_restore(events: &[Event]) -> bool {
+    restore_times_ns(events).next().is_some()
+}
+
 /// Returns the branches of the clients' history, or nothing if no snapshot was restored.
 pub fn history_branches(evidence: &Evidence) -> Vec<Evidence> {
     let mut branches: Vec<Evidence> = Vec::new();

@@ -13,7 +13,7 @@ use super::{Object, ObjectWorkload, WorkloadInner, lock};
 use crate::base::outcome::Violation;
 use crate::base::rng::SeededRng;
 use crate::check::objects::check_round;
-use crate::check::support::restores::{HOLD, restore_times_ns};
+use crate::check::support::restores::{HOLD, has_restore};
 use crate::check::support::rewind::Rewind;
 use crate::history::objects::{ObjectCall, Reply};
 
@@ -41,7 +41,7 @@ impl ObjectWorkload {
         let (objects, rewind) = (lock(&load.objects).clone(), load.cluster.trace().with_events(Rewind::from_events));
         load.is_rewound.store(rewind.is_some(), Ordering::Relaxed);
         // The pause counts only the time with an active node, which the faults may have prevented until now.
-        let is_restored = load.cluster.trace().with_events(|events| restore_times_ns(events).next().is_some());
+        let is_restored = load.cluster.trace().with_events(has_restore);
         let end_after_hold = if is_restored { end + HOLD } else { end };
         let end_of = |object: &Object| if object.kind.is_held_by_restore { end_after_hold } else { end };
         // The futures are collected first: the compiler cannot prove that a closure in a stream is `Send`.
