@@ -31,7 +31,8 @@ pub(crate) fn awaits_rollback(snapshot: &[u8]) -> bool {
 /// Returns whether a disabled mount has yet to delete its keys in other services.
 #[cfg(not(madsim))]
 pub(crate) fn awaits_closing(snapshot: &[u8]) -> bool {
-    read_keys(snapshot).is_ok_and(|keys| keys.iter().any(|key| key.ends_with(b"closing-mark")))
+    read_keys(snapshot)
+        .is_ok_and(|keys| keys.iter().any(|key| key.ends_with(holdfast_core::jobs::CLOSING_MARK.as_bytes())))
 }
 
 fn read_keys(snapshot: &[u8]) -> Result<BTreeSet<Vec<u8>>, String> {

@@ -27,6 +27,8 @@ pub(crate) mod tokens;
 pub(crate) mod usage;
 pub(crate) mod versions;
 
+pub use mounts::CLOSING_MARK;
+
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;

@@ -37,7 +37,7 @@ use holdfast_raft::barrier::BarrierTxn;
 const WAITING_PAGES: usize = 32;
 
 /// Marks the data of a mount that was disabled for good. The source of a move is disabled too, but its keys stay in use.
-const CLOSING: &str = "closing-mark";
+pub const CLOSING_MARK: &str = "closing-mark";
 
 /// Periodic work that has been due for longer is reported.
 const LATE: Duration = Duration::from_secs(60);
@@ -258,7 +258,7 @@ async fn commit_with_intents(
 pub(crate) fn store_disabled(core: &Core, txn: &mut BarrierTxn, mount: Mount) -> Result<()> {
     let backend = core.mounts.describe(&mount);
     if backend.accounts.is_some() && backend.periodic.is_some() && !mount.is_moving() {
-        MountView::new(txn, mount.namespace, &mount.uuid).put(CLOSING, b"");
+        MountView::new(txn, mount.namespace, &mount.uuid).put(CLOSING_MARK, b"");
     }
     Mount { disabling: true, ..mount }.store(txn)
 }
@@ -277,11 +277,11 @@ async fn close_mount(
     txn.raw_txn().bind_to_epoch(epoch);
     let (request, kept) = (Request::internal(&mount.path), MountCache::default());
     let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid);
-    if view.get(CLOSING).await?.is_none() {
+    if view.get(CLOSING_MARK).await?.is_none() {
         return Ok(None);
     }
     let Some(due) = periodic.close(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await? else {
-        view.delete(CLOSING);
+        view.delete(CLOSING_MARK);
         core.state.commit(txn).await?;
         return Ok(Some(true));
     };
