@@ -142,7 +142,9 @@ impl Raft {
             }
             Some(_) => Ok(()),
             None => {
-                self.abort_transfer(target).await;
+                // openraft answers nothing while it saves a vote, which a stuck disk may never do, and proposals wait at
+                // the gate. After this timeout, the node has lost its leadership anyway.
+                let _ = tokio::time::timeout(timing.max_leaderless_time(), self.abort_transfer(target)).await;
                 Err("no other node became leader in time".into())
             }
         }
@@ -162,9 +164,7 @@ impl Raft {
         }
         let next = LeaderId { term: vote.leader_id.term + 1, voted_for: successor };
         let ballot = Ballot { vote: Vote { leader_id: next, committed: false }, last_log_id, overrides_lease: true };
-        // The node must save the vote first, which a stuck disk may never do. After this timeout, the node has lost its
-        // leadership anyway.
-        let _ = tokio::time::timeout(self.inner().options.timing.max_leaderless_time(), ballot.vote(openraft)).await;
+        let _ = ballot.vote(openraft).await;
     }
 
     async fn start_transfer(&self, to: Incarnation) -> Result<(), String> {
