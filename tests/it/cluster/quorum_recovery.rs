@@ -153,6 +153,8 @@ fn assert_one_cluster(cluster: &mut Cluster) {
     for node in &cluster.nodes {
         cluster.enter_shares(node);
     }
+    // A standby can answer reads while the leader is still sealed, but only the active node lists the members.
+    cluster.active();
     for (number, node) in cluster.nodes.iter().enumerate() {
         cluster.wait_unsealed(node);
         poll_until("it serves", 30, || (cluster.read(number, "app").as_deref() == Some("kept")).then_some(()));
