@@ -17,6 +17,9 @@ use crate::cluster::http::HttpResponse;
 /// Time after the start of the verification at which nodes are killed.
 const DYING: Range<Duration> = Duration::ZERO..Duration::from_millis(20);
 
+/// Number of failed verifications after which the operator checks whether the load prevents a rekey.
+const ATTEMPTS_UNDER_LOAD: u32 = 20;
+
 /// The paths below which the unseal shares are replaced: without a token, and with one.
 pub(super) const UNSEAL_FORMS: [&str; 2] = ["/v1/sys/rekey", "/v1/sys/rotate/root"];
 /// The same for recovery shares.
@@ -99,9 +102,18 @@ impl Driver {
 
     /// Verifies the new shares, which makes them valid. The nodes `dying` are killed meanwhile.
     pub(super) async fn replace_shares(&mut self, mut dying: Vec<usize>) -> StepResult {
-        for _ in 0..100 {
+        let mut key_term = None;
+        for attempt in 0..100 {
             if self.verify_new_shares(std::mem::take(&mut dying)).await {
                 return Ok(());
+            }
+            // A rekey waits two seconds for an absent node, and is refused if the encryption key rotates meanwhile. The
+            // seed may have lowered `key_uses` so far that the load causes a rotation in every attempt.
+            if attempt >= ATTEMPTS_UNDER_LOAD {
+                let present = self.read_as_root("sys/key-status").await?.body["data"]["term"].as_u64();
+                if std::mem::replace(&mut key_term, present).is_some_and(|former| Some(former) < present) {
+                    self.stop_load().await;
+                }
             }
             // It is unknown which shares are valid now: only valid shares can start another rekey.
             match self.try_rekey(&self.keys.shares).await? {
