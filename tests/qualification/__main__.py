@@ -28,12 +28,12 @@ def hash_sources() -> str:
     return hashlib.sha256(git("ls-tree", "HEAD", *SERVER_SOURCES).encode()).hexdigest()[:12]
 
 
-def unpack_server(release: Result, folder: Path) -> Path:
-    """Returns the server of the package that the part `release` has built."""
-    checksums = "\n".join(release.lines).replace("  ", "  dist/")
+def unpack_server(server: Result, folder: Path) -> Path:
+    """Returns the program of the package that the part `server` has built."""
+    checksums = "\n".join(server.lines).replace("  ", "  dist/")
     if subprocess.run(["sha256sum", "--check", "--quiet"], input=checksums, text=True, check=False).returncode:
-        sys.exit("qualify: dist/ has other files than the part `release` has built. Copy those, or repeat that part.")
-    package = next(line.split()[1] for line in release.lines if re.search(r" holdfast_.*\.deb$", line))
+        sys.exit("qualify: dist/ has other files than the part `server` has built. Copy those, or repeat that part.")
+    package = next(line.split()[1] for line in server.lines if re.search(r" holdfast_.*\.deb$", line))
     subprocess.run(["dpkg-deb", "--extract", Path("dist", package), folder], check=True)
     return folder / "usr/bin/holdfast"
 
@@ -52,16 +52,16 @@ def run_command(part: Part, environment: dict[str, str], log: Path) -> bool:
 def run_part(part: Part, known: dict[str, Result]) -> Result:
     if changed := git("status", "--porcelain", "--", ".", f":!{RESULTS}", f":!{PAGE}"):
         sys.exit(f"qualify: a result must belong to a commit. Commit these changes first:\n{changed}")
-    if part.needs_package and not ("release" in known and known["release"].has_passed):
-        sys.exit(f"qualify: `{part.name}` needs the package. Run `ci/qualify profile release` first.")
+    if part.needs_package and not ("server" in known and known["server"].has_passed):
+        sys.exit(f"qualify: `{part.name}` needs the package. Run `ci/qualify profile server` first.")
     commit, sources, began = git("rev-parse", "--short=12", "HEAD"), hash_sources(), time.monotonic()
     # Benchmarks need a real disk, and servers under other users must reach the program.
     work = Path(tempfile.mkdtemp(prefix=f"qualify-{part.name}-", dir="/var/tmp"))
     work.chmod(0o755)
     environment = {"WORK": str(work), "HOLDFAST_FAILURES": str(work), "HOLDFAST_NEEDS_ALL": "1"}
     if part.needs_package:
-        environment["HOLDFAST_TESTED_PROGRAM"] = str(unpack_server(known["release"], work / "package"))
-        sources = known["release"].sources
+        environment["HOLDFAST_TESTED_PROGRAM"] = str(unpack_server(known["server"], work / "package"))
+        sources = known["server"].sources
     print(f"== {part.name}: running; its output goes to {work}/log")
     has_passed = run_command(part, environment, work / "log")
     lines = [line.strip() for line in (work / "log").read_text(errors="replace").splitlines() if re.search(part.shown, line)]

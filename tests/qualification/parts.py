@@ -22,6 +22,11 @@ def simulate(arguments: str) -> str:
     return f'ci/optimised --committed ci/simulator {arguments} --into "$WORK"'
 
 
+def release(option: str = "") -> str:
+    return f'HOLDFAST_PROFILE="$(echo dist/*.profdata)" ci/release {option} && cat dist/SHA256SUMS'
+
+
+CHECKSUMS = r"^\w{64} "
 STEPS = r"^== .*: (ok|FAILED)"
 COMPARED = r"^\d+ .*(differences|cases|cells)"
 BENCHMARK = 'ci/setup --tests && benches/load/run --bao "$HOLDFAST_VENV/bin/bao" --dir "$WORK"'
@@ -42,7 +47,8 @@ PARTS = [
     Part("upgrade", "one cluster of this version and of the previous release", "ci/upgrade", STEPS),
     Part("soak", "fresh seeds of all scenarios and of the swarm", simulate("soak --for 15m"), runs=3000),
     Part("profile", "the training of the profile", "rm -rf dist && mkdir dist && ci/release --train dist/holdfast.profdata"),
-    Part("release", "the files of the release", 'HOLDFAST_PROFILE="$(echo dist/*.profdata)" ci/release && cat dist/SHA256SUMS', r"^\w{64} "),
+    Part("server", "the server's files, which the later parts test", release("--server"), CHECKSUMS),
+    Part("release", "all files of the release, with the simulator", release(), CHECKSUMS),
     Part("packages", "the installation of the deb and the rpm", "ci/package-check dist", STEPS, needs_package=True),
     Part("chaos", "the guide's four scenarios on real processes", CHAOS, STEPS, needs_package=True),
     Part("real-faults", "the dependencies that only real processes have", f"cells={REAL_CELLS}; {CHAOS} $cells", STEPS, needs_package=True),
