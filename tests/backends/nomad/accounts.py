@@ -3,7 +3,7 @@
 import json
 import os
 
-from harness import Harness, Mount
+from harness import Harness, Lease, Mount, attempt
 from service import Account, Json, Write, wait_for
 from tokens import TokenService
 
@@ -46,15 +46,24 @@ class Nomad(TokenService):
     def usernames_of(self, mount: Mount) -> set[str]:
         return self.usernames(f" {mount.path}/creds/")
 
-    def check_token_that_an_operator_has_deleted(self, harness: Harness) -> None:
-        mount = harness.mount()
-        mount.call("POST", "role/app", {"type": "management", "policies": "", "global": True})
+    def lease_deleted_token(self, mount: Mount, is_global: bool) -> Lease:
+        mount.call("POST", "role/app", {"type": "management", "policies": "", "global": is_global})
         lease = mount.lease()
         token = self.manage("GET", path := f"/v1/acl/token/{lease.account.username}")
-        assert (token["Type"], token["Global"]) == ("management", True)
+        assert (token["Type"], token["Global"]) == ("management", is_global)
         self.manage("DELETE", path)
-        mount.revoke(lease)
+        return lease
+
+    def check_token_that_an_operator_has_deleted(self, harness: Harness) -> None:
+        mount = harness.mount()
+        mount.revoke(self.lease_deleted_token(mount, is_global=False))
         assert mount.count_leases() == 0
+
+    def check_new_global_token_that_the_region_lacks(self, harness: Harness) -> None:
+        mount = harness.mount()
+        lease = self.lease_deleted_token(mount, is_global=True)
+        attempt(lambda: mount.revoke(lease))
+        assert mount.count_leases() == 1
 
 
 SERVICES = {"nomad": Nomad}
