@@ -69,8 +69,8 @@ fn start(args: ServerArgs, rehearses: bool) -> Result<ExitCode, String> {
 pub(super) fn build_tokio_runtime() -> Result<tokio::runtime::Runtime, String> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.enable_all().thread_stack_size(THREAD_STACK_BYTES);
-    let built = holdfast_base::runtime::real::separate_pool_threads(&mut builder).and_then(|()| builder.build());
-    built.map_err(|error| format!("the runtime cannot be started: {error}"))
+    holdfast_base::runtime::real::separate_pool_threads(&mut builder);
+    builder.build().map_err(|error| format!("the runtime cannot be started: {error}"))
 }
 
 /// Reads the configuration, and prevents this process from writing outside of the server's own directories if the

@@ -16,6 +16,8 @@ mod process;
 mod programs;
 #[cfg(not(madsim))]
 mod resolver;
+#[cfg(not(madsim))]
+mod threads;
 mod users;
 
 use super::{Clock, Entropy, Programs, Runtime, Trace};
