@@ -175,7 +175,11 @@ fn a_full_disk_is_named_in_the_health_and_deletions_free_its_space() {
         node.get("sys/health", "").ok()["reason"].as_str()?.contains("nearly full").then_some(())
     });
     for number in 0..70 {
-        node.http("DELETE", &format!("secret/metadata/large-{number}"), &cluster.root, &Value::Null).ok();
+        // The writes above start a compaction. While its copy takes 32 MiB, the disk may be too full for deletions too.
+        poll_until("the secret is deleted", 20, || {
+            let answer = node.http("DELETE", &format!("secret/metadata/large-{number}"), &cluster.root, &Value::Null);
+            (answer.status != 503 || !answer.text().contains("nearly full")).then(|| answer.ok())
+        });
     }
     poll_until("writes work again", 60, || cluster.put(0, "later", "written").then_some(()));
     assert_eq!(cluster.read(0, "app").as_deref(), Some("kept"));
