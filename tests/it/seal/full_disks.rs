@@ -167,6 +167,12 @@ fn a_full_disk_is_named_in_the_health_and_deletions_free_its_space() {
     let (cluster, _disks) = start_on_small_disks(1);
     let (node, large) = (&cluster.nodes[0], "x".repeat(512 << 10));
     assert!((0..70).all(|number| cluster.put(0, &format!("large-{number}"), &large)));
+    // The fourth flush starts a compaction, whose copy would take the space that is reserved for deletions.
+    poll_until("the flushed files are merged", 60, || {
+        let files = std::fs::read_dir(node.data_dir().join("state/1")).expect("the state").flatten();
+        let sizes = files.filter_map(|file| Some(file.metadata().ok()?.len())).filter(|size| *size > 4 << 20);
+        matches!(sizes.collect::<Vec<_>>()[..], [size] if size > 30 << 20).then_some(())
+    });
     let mut filler = std::fs::File::create(node.data_dir().join("filler")).expect("a file");
     poll_until("the disk is nearly full", 60, || {
         let disk = rustix::fs::statvfs(node.data_dir()).expect("a disk");
@@ -175,11 +181,7 @@ fn a_full_disk_is_named_in_the_health_and_deletions_free_its_space() {
         node.get("sys/health", "").ok()["reason"].as_str()?.contains("nearly full").then_some(())
     });
     for number in 0..70 {
-        // The writes above start a compaction. While its copy takes 32 MiB, the disk may be too full for deletions too.
-        poll_until("the secret is deleted", 20, || {
-            let answer = node.http("DELETE", &format!("secret/metadata/large-{number}"), &cluster.root, &Value::Null);
-            (answer.status != 503 || !answer.text().contains("nearly full")).then(|| answer.ok())
-        });
+        node.http("DELETE", &format!("secret/metadata/large-{number}"), &cluster.root, &Value::Null).ok();
     }
     poll_until("writes work again", 60, || cluster.put(0, "later", "written").then_some(()));
     assert_eq!(cluster.read(0, "app").as_deref(), Some("kept"));
