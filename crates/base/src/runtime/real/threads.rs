@@ -53,7 +53,7 @@ impl Threads {
             drop(state);
             thread::park_timeout(self.keep_alive);
             state = self.state.lock();
-            // Whoever has a job for this thread takes it off the list.
+            // `spawn` removes the thread that it wakes from `idle`. A thread that is still listed got no job.
             if let Some(place) = state.idle.iter().position(|thread| thread.id() == own.id()) {
                 state.idle.remove(place);
                 return;
