@@ -26,6 +26,9 @@ def release(option: str = "") -> str:
     return f'HOLDFAST_PROFILE="$(echo dist/*.profdata)" ci/release {option} && cat dist/SHA256SUMS'
 
 
+# The soak takes hours. With a copy of the simulator, it leaves the optimised build to other runs meanwhile.
+COPY_SIMULATOR = """ci/optimised --committed sh -c 'ci/simulator --version && cp "$CARGO_TARGET_DIR/debug/holdfast-sim" "$WORK"'"""
+SOAK = f'{COPY_SIMULATOR}; "$WORK/holdfast-sim" soak --for 15m --into "$WORK"'
 CHECKSUMS = r"^\w{64} "
 STEPS = r"^== .*: (ok|FAILED)"
 COMPARED = r"^\d+ .*(differences|cases|cells)"
@@ -45,7 +48,7 @@ PARTS = [
     Part("fields", "each field and each blank value, beside Vault", "ci/optimised --committed ci/compare", COMPARED),
     Part("grants", "each restriction, and random roles, beside Vault", "ci/optimised --committed ci/compare --grants 500", COMPARED),
     Part("upgrade", "one cluster of this version and of the previous release", "ci/upgrade", STEPS),
-    Part("soak", "fresh seeds of all scenarios and of the swarm", simulate("soak --for 15m"), runs=3000),
+    Part("soak", "fresh seeds of all scenarios and of the swarm", SOAK, runs=3000),
     Part("profile", "the training of the profile", "rm -rf dist && mkdir dist && ci/release --train dist/holdfast.profdata"),
     Part("server", "the server's files, which the later parts test", release("--server"), CHECKSUMS),
     Part("release", "all files of the release, with the simulator", release(), CHECKSUMS),
