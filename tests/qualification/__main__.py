@@ -13,6 +13,7 @@ from pathlib import Path
 
 import page
 import results
+from package import unpack_server
 from parts import MINUTES_MAX, PARTS, Part
 from results import Result
 
@@ -26,16 +27,6 @@ def git(*arguments: str) -> str:
 
 def hash_sources() -> str:
     return hashlib.sha256(git("ls-tree", "HEAD", *SERVER_SOURCES).encode()).hexdigest()[:12]
-
-
-def unpack_server(server: Result, folder: Path) -> Path:
-    """Returns the program of the package that the part `server` has built."""
-    checksums = "\n".join(server.lines).replace("  ", "  dist/")
-    if subprocess.run(["sha256sum", "--check", "--quiet"], input=checksums, text=True, check=False).returncode:
-        sys.exit("qualify: dist/ has other files than the part `server` has built. Copy those, or repeat that part.")
-    package = next(line.split()[1] for line in server.lines if re.search(r" holdfast_.*\.deb$", line))
-    subprocess.run(["dpkg-deb", "--extract", Path("dist", package), folder], check=True)
-    return folder / "usr/bin/holdfast"
 
 
 def run_command(part: Part, environment: dict[str, str], log: Path) -> bool:
@@ -60,7 +51,7 @@ def run_part(part: Part, known: dict[str, Result]) -> Result:
     work.chmod(0o755)
     environment = {"WORK": str(work), "HOLDFAST_FAILURES": str(work), "HOLDFAST_NEEDS_ALL": "1"}
     if part.needs_package:
-        environment["HOLDFAST_TESTED_PROGRAM"] = str(unpack_server(known["server"], work / "package"))
+        environment["HOLDFAST_TESTED_PROGRAM"] = str(unpack_server(known["server"], OUTPUT.parent, work / "package"))
         sources = known["server"].sources
     print(f"== {part.name}: running; its output goes to {work}/log")
     has_passed = run_command(part, environment, work / "log")
