@@ -45,6 +45,7 @@ PARTS = [
     Part("conditions", "each condition of a node, each pair of them, and their remedies", CONDITIONS),
     Part("scripts", "each request under each disturbance, and each refusal through each change", simulate("search --all --keep-going script+")),
     Part("lag", "each procedure with lagging nodes", simulate("search --all --keep-going lag+")),
+    Part("planted", "the simulator finds each planted bug", "ci/optimised --committed ci/sim --planted", r": (NOT )?found by "),
     Part("fields", "each field and each blank value, beside Vault", "ci/optimised --committed ci/compare", COMPARED),
     Part("grants", "each restriction, and random roles, beside Vault", "ci/optimised --committed ci/compare --grants 500", COMPARED),
     Part("upgrade", "one cluster of this version and of the previous release", "ci/upgrade", STEPS),
